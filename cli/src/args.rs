@@ -25,15 +25,15 @@ use switchyard_proto::v1::{self, PlanRequest, RunOptions};
 use switchyard_service::config::duration;
 
 pub(crate) use self::{
-    chart::{Chart, Offline, Tls},
+    chart::{ChartArgs, Offline, Tls},
     current::Drift,
-    deployments::{Clusters, List, Named},
+    deployments::{Clusters, DeploymentArgs, List},
     name::Name,
-    objects::{Content, Get, ObjectOutput, Render},
+    objects::{ContentArg, Get, ObjectOutput, Render},
     output::{Format, LogFlags, Output, PlanFormat, RunOutput},
-    project::{Project, Selection},
+    project::{ProjectArgs, Selection},
     registry::{Import, Models, Registry},
-    rollout::{Abort, Reading, Rollout, Steering, Webhooks},
+    rollout::{Abort, RolloutRefArgs, RolloutSubcommand, Steering, Webhooks},
 };
 use crate::token::TokenFile;
 
@@ -64,7 +64,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         input: Input,
         #[command(flatten)]
-        project: Project,
+        project: ProjectArgs,
         #[command(flatten)]
         offline: Offline,
         #[command(flatten)]
@@ -76,7 +76,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         input: Input,
         #[command(flatten)]
-        project: Project,
+        project: ProjectArgs,
         #[command(flatten)]
         offline: Offline,
         /// Format of the plan
@@ -91,9 +91,9 @@ pub(crate) enum Command {
     #[command(after_help = examples::DIFF, override_usage = examples::DIFF_USAGE)]
     Diff {
         #[command(flatten)]
-        run: Run,
+        run: RunArgs,
         #[command(flatten)]
-        project: Project,
+        project: ProjectArgs,
         #[command(flatten)]
         apply: Apply,
         #[command(flatten)]
@@ -103,9 +103,9 @@ pub(crate) enum Command {
     #[command(after_help = examples::DEPLOY, override_usage = examples::DEPLOY_USAGE)]
     Deploy {
         #[command(flatten)]
-        run: Run,
+        run: RunArgs,
         #[command(flatten)]
-        project: Project,
+        project: ProjectArgs,
         #[command(flatten)]
         apply: Apply,
         #[command(flatten)]
@@ -117,9 +117,9 @@ pub(crate) enum Command {
     #[command(after_help = examples::UNDEPLOY)]
     Undeploy {
         #[command(flatten)]
-        run: Run,
+        run: RunArgs,
         #[command(flatten)]
-        project: Project,
+        project: ProjectArgs,
         #[command(flatten)]
         remove: Remove,
         #[command(flatten)]
@@ -135,16 +135,16 @@ pub(crate) enum Command {
     #[command(after_help = examples::STATUS)]
     Status {
         #[command(flatten)]
-        named: Named,
+        named: DeploymentArgs,
         #[command(flatten)]
-        project: Project,
+        project: ProjectArgs,
         /// Show the status again whenever it changes, until interrupted
         #[arg(short, long)]
         watch: bool,
     },
     /// List the revisions of a deployment, which the cluster keeps
     #[command(after_help = examples::HISTORY, mut_arg("deployment", |name| name.required_unless_present("name")))]
-    History(Named),
+    History(DeploymentArgs),
     /// Print the manifests, the values or the notes of a revision
     #[command(after_help = examples::GET)]
     Get(Get),
@@ -153,7 +153,7 @@ pub(crate) enum Command {
     Rollback(Rollback),
     /// Follow and steer a deployment that goes to a fleet in stages; `deploy --fleet` starts it
     #[command(subcommand, after_help = examples::ROLLOUT)]
-    Rollout(Rollout),
+    Rollout(RolloutSubcommand),
     /// List the runs in the store, newest first; each deploy, undeploy, test or rollback is one run
     #[command(after_help = examples::RUNS)]
     Runs {
@@ -241,7 +241,7 @@ pub(crate) struct Input {
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
-    pub(crate) chart: Chart,
+    pub(crate) chart: ChartArgs,
     /// Only these objects or components, by name or id; of a project, these deployments
     #[arg(long, value_name = "COMPONENT", value_delimiter = ',')]
     only: Vec<String>,
@@ -272,11 +272,11 @@ pub(crate) struct Input {
 
 /// What every command has that starts a run.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Run {
+pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) input: Input,
     #[command(flatten)]
-    pub(crate) executor: Executor,
+    pub(crate) executor: ExecutorArgs,
     /// Delete objects that the files no longer have; with a project, also the deployments that it no longer has
     #[arg(long)]
     pub(crate) prune: bool,
@@ -302,7 +302,7 @@ pub(crate) struct Run {
     max_in_flight: Option<u32>,
     /// What the other steps do once one has failed [default: continue]
     #[arg(long, value_enum, value_name = "HOW")]
-    on_failure: Option<OnFailure>,
+    on_failure: Option<OnFailureArg>,
     /// What the executor of --executor does if the connection is lost; only `continue` can be resumed in full
     #[arg(long, value_enum, default_value_t, value_name = "HOW")]
     on_disconnect: OnDisconnect,
@@ -322,7 +322,7 @@ pub(crate) struct Test {
     #[command(flatten)]
     input: Input,
     #[command(flatten)]
-    executor: Executor,
+    executor: ExecutorArgs,
     /// Timeout of each test [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
@@ -342,7 +342,7 @@ pub(crate) struct Test {
 struct HookFlags {
     /// When the hooks of Helm and Argo CD run [default: on-change]
     #[arg(long, value_enum, value_name = "WHEN")]
-    hooks: Option<Hooks>,
+    hooks: Option<HookPolicy>,
     /// Run no hook; the same as --hooks never
     #[arg(long, conflicts_with = "hooks")]
     no_hooks: bool,
@@ -440,7 +440,7 @@ pub(crate) struct Approval {
 
 /// The executor: a server, or one in this process.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Executor {
+pub(crate) struct ExecutorArgs {
     /// Use this executor instead of one in this process; --context then names its contexts
     #[arg(long = "executor", env = "SWITCHYARD_EXECUTOR", value_name = "URL")]
     #[arg(conflicts_with_all = ["kubeconfig", "lock_namespace", "run_lock", "helm", "adapter_allow", "adapter_ca", "health_rules"])]
@@ -516,7 +516,7 @@ pub(crate) struct Filters {
     active: bool,
     /// Only runs that have ended like this
     #[arg(long, value_enum, conflicts_with = "active")]
-    verdict: Option<Verdict>,
+    verdict: Option<VerdictFilter>,
     /// Only runs that are older than this one; gives the next page
     #[arg(long, value_name = "RUN")]
     pub(crate) before: Option<String>,
@@ -581,14 +581,14 @@ pub(crate) struct Rollback {
     timeout: Option<Duration>,
     /// What the other steps do once one has failed [default: as in that run]
     #[arg(long, value_enum, value_name = "HOW")]
-    on_failure: Option<OnFailure>,
+    on_failure: Option<OnFailureArg>,
     /// Write a report of the run as one HTML page
     #[arg(long, value_name = "FILE.html")]
     pub(crate) report: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) output: RunOutput,
     #[command(flatten)]
-    pub(crate) executor: Executor,
+    pub(crate) executor: ExecutorArgs,
     /// What the executor of --executor does if the connection is lost; only `continue` can be resumed in full
     #[arg(long, value_enum, default_value_t, value_name = "HOW")]
     on_disconnect: OnDisconnect,
@@ -635,7 +635,7 @@ enum Existing {
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
-enum OnFailure {
+enum OnFailureArg {
     /// Go on with what does not depend on it
     #[default]
     Continue,
@@ -646,7 +646,7 @@ enum OnFailure {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Hooks {
+enum HookPolicy {
     /// On clusters where an object or a hook changes, or the last run did not succeed
     OnChange,
     /// In every run, as with Helm
@@ -663,14 +663,14 @@ enum OnDisconnect {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Verdict {
+enum VerdictFilter {
     Succeeded,
     Partial,
     Failed,
     Cancelled,
 }
 
-impl OnFailure {
+impl OnFailureArg {
     fn option(self) -> v1::OnFailure {
         match self {
             Self::Continue => v1::OnFailure::Continue,
@@ -682,15 +682,15 @@ impl OnFailure {
 
 impl HookFlags {
     fn option(&self) -> Option<v1::Hooks> {
-        Some(match self.hooks.or(self.no_hooks.then_some(Hooks::Never))? {
-            Hooks::OnChange => v1::Hooks::OnChange,
-            Hooks::Always => v1::Hooks::Always,
-            Hooks::Never => v1::Hooks::Never,
+        Some(match self.hooks.or(self.no_hooks.then_some(HookPolicy::Never))? {
+            HookPolicy::OnChange => v1::Hooks::OnChange,
+            HookPolicy::Always => v1::Hooks::Always,
+            HookPolicy::Never => v1::Hooks::Never,
         })
     }
 }
 
-impl From<Test> for Run {
+impl From<Test> for RunArgs {
     fn from(Test { input, executor, timeout, labels, report, output, .. }: Test) -> Self {
         Self {
             input,
@@ -713,7 +713,7 @@ impl From<Test> for Run {
 }
 
 impl OnDisconnect {
-    fn option(self, executor: &Executor) -> v1::OnDisconnect {
+    fn option(self, executor: &ExecutorArgs) -> v1::OnDisconnect {
         match self {
             Self::Continue if executor.url.is_some() => v1::OnDisconnect::Continue,
             Self::Continue | Self::Stop => v1::OnDisconnect::Stop,
@@ -726,10 +726,10 @@ impl Filters {
     pub(crate) fn request(&self) -> v1::ListRunsRequest {
         let verdict = match self.verdict {
             None => v1::Verdict::Unspecified,
-            Some(Verdict::Succeeded) => v1::Verdict::Succeeded,
-            Some(Verdict::Partial) => v1::Verdict::Partial,
-            Some(Verdict::Failed) => v1::Verdict::Failed,
-            Some(Verdict::Cancelled) => v1::Verdict::Cancelled,
+            Some(VerdictFilter::Succeeded) => v1::Verdict::Succeeded,
+            Some(VerdictFilter::Partial) => v1::Verdict::Partial,
+            Some(VerdictFilter::Failed) => v1::Verdict::Failed,
+            Some(VerdictFilter::Cancelled) => v1::Verdict::Cancelled,
         };
         v1::ListRunsRequest {
             labels: self.selector.iter().cloned().collect(),
@@ -764,7 +764,7 @@ impl Rollback {
             prune: if self.prune { v1::Prune::Delete } else { v1::Prune::Report }.into(),
             prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
             wait: self.wait,
-            on_failure: self.on_failure.map(OnFailure::option).unwrap_or_default().into(),
+            on_failure: self.on_failure.map(OnFailureArg::option).unwrap_or_default().into(),
             on_disconnect: self.on_disconnect.option(&self.executor).into(),
             keep_crds_in_use: Some(true),
             hooks: self.hooks.option().unwrap_or(v1::Hooks::OnChange).into(),
@@ -810,8 +810,8 @@ impl Command {
                 output.is_json()
             }
             Self::List(List { clusters, .. })
-            | Self::Status { named: Named { clusters, .. }, .. }
-            | Self::History(Named { clusters, .. }) => clusters.output.is_json(),
+            | Self::Status { named: DeploymentArgs { clusters, .. }, .. }
+            | Self::History(DeploymentArgs { clusters, .. }) => clusters.output.is_json(),
             Self::Render(Render { output, .. }) | Self::Get(Get { output, .. }) => output.is_json(),
             Self::Rollout(command) => command.is_json(),
             Self::Registry(Registry::List(flags)) => flags.output.is_json(),
@@ -897,7 +897,7 @@ pub(crate) fn all_direct() -> v1::Registry {
 }
 
 impl Apply {
-    pub(crate) fn takes_ownership(&self, run: &Run) -> bool {
+    pub(crate) fn takes_ownership(&self, run: &RunArgs) -> bool {
         self.take_ownership || matches!(run.existing, Existing::TakeOver)
     }
 
@@ -906,14 +906,14 @@ impl Apply {
     }
 }
 
-impl Run {
+impl RunArgs {
     pub(crate) fn stops_on_failure(&self) -> bool {
-        matches!(self.on_failure, Some(OnFailure::Stop | OnFailure::RollBack))
+        matches!(self.on_failure, Some(OnFailureArg::Stop | OnFailureArg::RollBack))
     }
 
     /// Reports whether `--on-failure` asks for something other than a rollback.
     pub(crate) fn has_on_failure(&self) -> bool {
-        matches!(self.on_failure, Some(OnFailure::Continue | OnFailure::Stop))
+        matches!(self.on_failure, Some(OnFailureArg::Continue | OnFailureArg::Stop))
     }
 
     /// Sets the options of a request. Every field is named, so that a new option cannot be left without a flag.
@@ -928,7 +928,7 @@ impl Run {
             Existing::RefuseUnmarked => v1::Existing::RefuseUnmarked,
         };
         let on_failure =
-            if apply.is_atomic() { OnFailure::RollBack } else { self.on_failure.unwrap_or_default() }.option();
+            if apply.is_atomic() { OnFailureArg::RollBack } else { self.on_failure.unwrap_or_default() }.option();
         let on_disconnect = self.on_disconnect.option(&self.executor);
         let prune = match (self.prune || is_by_name, self.ignore_left_overs) {
             (true, _) => v1::Prune::Delete,

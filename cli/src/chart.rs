@@ -39,7 +39,7 @@ use crate::{
     args,
     digest::{self, Digest},
     error::Error,
-    program::{self, Failure, Pipes},
+    program::{self, Pipes, ProgramFailure},
     store,
 };
 
@@ -52,7 +52,7 @@ pub(crate) struct Chart {
     /// As the user has named it, without credentials.
     shown: String,
     fetched: Fetched,
-    flags: args::Chart,
+    flags: args::ChartArgs,
     values: Values,
     contents: OnceCell<Contents>,
 }
@@ -124,7 +124,7 @@ impl Chart {
     pub(crate) async fn fetch(
         helm: Helm,
         reference: &Path,
-        flags: &args::Chart,
+        flags: &args::ChartArgs,
         values: Values,
     ) -> Result<Self, Error> {
         let fetched = fetch::fetch(&helm, reference, flags).await?;
@@ -168,7 +168,7 @@ impl Chart {
         let path = &self.fetched.path;
         let archive = if path.is_dir() { self.pack(folder.path()).await.ok()? } else { path.clone() };
         let files = tokio::task::spawn_blocking(move || files::digest(&archive)).await.ok()?.ok()?;
-        let args::Chart { skip_crds, reuse_values, post_renderer, post_renderer_args, .. } = &self.flags;
+        let args::ChartArgs { skip_crds, reuse_values, post_renderer, post_renderer_args, .. } = &self.flags;
         let flags = format!("{skip_crds} {reuse_values} {post_renderer:?} {post_renderer_args:?}");
         Some(digest::of([&files[..], &values::digest(self.arguments(&Release::default())), flags.as_bytes()]))
     }
@@ -207,15 +207,15 @@ impl Chart {
         let flags = |is_three| {
             ["--dry-run=server", if is_three { "--validate" } else { "--force-conflicts=false" }].map(String::from)
         };
-        let mark = store::state_folder().ok().map(|folder| folder.join(WAS_THREE));
-        let was_three = mark.as_ref().is_some_and(|mark| mark.exists());
+        let marker_file = store::state_folder().ok().map(|folder| folder.join(WAS_THREE));
+        let was_three = marker_file.as_ref().is_some_and(|marker_file| marker_file.exists());
         let guessed = self.template_with(release, &flags(was_three), cluster).await;
         if guessed.is_ok() || self.helm.is_three().await? == was_three {
             return guessed;
         }
-        if let Some(mark) = mark {
+        if let Some(marker_file) = marker_file {
             // Without the file, the next command only guesses wrongly again.
-            if was_three { fs::remove_file(mark) } else { fs::write(mark, "") }.ok();
+            if was_three { fs::remove_file(marker_file) } else { fs::write(marker_file, "") }.ok();
         }
         self.template_with(release, &flags(!was_three), cluster).await
     }
@@ -301,10 +301,10 @@ impl Chart {
         let name = program.display();
         let printed = program::output(Command::new(program).args(&self.flags.post_renderer_args), pipes).await;
         let printed = self.text(printed.map_err(|failure| match failure {
-            Failure::Missing => {
+            ProgramFailure::Missing => {
                 Error::Usage(format!("--post-renderer {name} was not found; name a program on PATH, or its path"))
             }
-            Failure::Said(said) => {
+            ProgramFailure::Said(said) => {
                 Error::Program { what: format!("the post-renderer {name} has failed"), said: self.values.masked(&said) }
             }
         })?)?;

@@ -17,7 +17,7 @@ mod session;
 use clap::CommandFactory as _;
 use tokio_util::sync::CancellationToken;
 
-use self::deploy::{Subcommand, Verb};
+use self::deploy::{DeployVerb, Subcommand};
 use crate::{
     args::{self, Apply, Args, Command, Remove},
     connect::Executor,
@@ -46,22 +46,24 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         Command::Deploy { run, apply, approval, .. } if run.input.is_only_a_name() => {
             Box::pin(repair::run(&run, &apply, &approval, screen, stop)).await
         }
-        Command::Diff { run, apply, .. } => deploy(Verb::Diff, run, apply, Remove::default()).await,
+        Command::Diff { run, apply, .. } => deploy(DeployVerb::Diff, run, apply, Remove::default()).await,
         Command::Deploy { run, apply, approval, webhooks, .. } => {
-            deploy(Verb::Deploy(approval, webhooks), run, apply, Remove::default()).await
+            deploy(DeployVerb::Deploy(approval, webhooks), run, apply, Remove::default()).await
         }
         Command::Undeploy { run, remove, approval, .. } => {
-            deploy(Verb::Undeploy(approval), run, Apply::default(), remove).await
+            deploy(DeployVerb::Undeploy(approval), run, Apply::default(), remove).await
         }
-        Command::Test(flags) => deploy(Verb::Test(flags.logs), flags.into(), Apply::default(), Remove::default()).await,
-        Command::List(flags) => records::run(records::Task::List(flags), screen, stop).await,
+        Command::Test(flags) => {
+            deploy(DeployVerb::Test(flags.logs), flags.into(), Apply::default(), Remove::default()).await
+        }
+        Command::List(flags) => records::run(records::RecordsQuery::List(flags), screen, stop).await,
         Command::Status { named, .. } if named.name().is_empty() => Err(Error::Usage(
             "name the deployment, as in `switchyard status NAME`, or a project with --project FILE".into(),
         )),
         Command::Status { named, watch, .. } => {
-            records::run(records::Task::Status { named, watch }, screen, stop).await
+            records::run(records::RecordsQuery::Status { named, watch }, screen, stop).await
         }
-        Command::History(named) => records::run(records::Task::History(named), screen, stop).await,
+        Command::History(named) => records::run(records::RecordsQuery::History(named), screen, stop).await,
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
         Command::Rollout(command) => Box::pin(rollout::run(command, screen, stop)).await,
         Command::Runs { filters, history, output } => {

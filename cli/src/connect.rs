@@ -138,13 +138,13 @@ impl Executor {
     }
 
     pub(crate) async fn start(
-        flags: &args::Executor,
+        flags: &args::ExecutorArgs,
         credentials: &args::Credentials,
         need: Need,
         webhooks: Option<PathBuf>,
         screen: &Screen,
     ) -> Result<Self, Error> {
-        let args::Executor {
+        let args::ExecutorArgs {
             url,
             kubeconfig,
             lock_namespace,

@@ -8,8 +8,8 @@ mod chart;
 mod files;
 pub(crate) mod fleet;
 mod from_helm;
+mod history;
 pub(crate) mod origin;
-mod past;
 pub(crate) mod patches;
 mod problems;
 mod rendering;
@@ -32,9 +32,9 @@ pub(crate) use self::{
 };
 use self::{
     files::OfClusters,
-    fleet::{Fleet, Values},
+    fleet::{ClusterValueFiles, Fleet},
     origin::Origin,
-    request::Request,
+    request::PlannerRequest,
 };
 use crate::{
     args,
@@ -57,7 +57,7 @@ use crate::{
 pub(crate) const PLACEHOLDER: &str = "default";
 
 pub(crate) struct Deployment<'a> {
-    pub(crate) source: Source,
+    pub(crate) source: DeploymentSource,
     pub(crate) fleet: Option<Fleet<'a>>,
     /// Name, clusters, operation and options, without the files of the source.
     pub(crate) request: PlanRequest,
@@ -68,15 +68,15 @@ pub(crate) struct Deployment<'a> {
 /// A deployment whose files have been read and decrypted.
 #[derive(Clone)]
 pub(crate) struct Inputs {
-    pub(crate) source: Source,
+    pub(crate) source: DeploymentSource,
     /// Without the files of the source.
     pub(crate) request: PlanRequest,
-    pub(crate) groups: Vec<Group>,
+    pub(crate) groups: Vec<ClusterGroup>,
 }
 
 /// Clusters that get the same files, or the same values for a chart.
 #[derive(Clone, Default)]
-pub(crate) struct Group {
+pub(crate) struct ClusterGroup {
     pub(crate) clusters: Vec<String>,
     /// Those beside the files of the source.
     pub(crate) files: Vec<v1::File>,
@@ -89,7 +89,7 @@ pub(crate) struct Group {
 
 /// Where the objects of a deployment come from.
 #[derive(Clone)]
-pub(crate) enum Source {
+pub(crate) enum DeploymentSource {
     /// Manifests, a design, or what kustomize has built.
     Files {
         files: Vec<v1::File>,
@@ -105,7 +105,7 @@ pub(crate) enum Source {
 #[derive(Clone, Default)]
 pub(crate) struct ChartSource {
     reference: PathBuf,
-    flags: args::Chart,
+    flags: args::ChartArgs,
     values: values::Values,
     /// Clones share it, so that a chart that is rendered again has the same version.
     fetched: Arc<OnceCell<Arc<Chart>>>,
@@ -139,7 +139,7 @@ impl ChartSource {
         Ok(Some(Box::new(Self { values, ..Self::without_values(reference, input.chart.clone()) })))
     }
 
-    pub(crate) fn without_values(reference: &Path, flags: args::Chart) -> Self {
+    pub(crate) fn without_values(reference: &Path, flags: args::ChartArgs) -> Self {
         Self { reference: reference.to_owned(), flags, ..Self::default() }
     }
 
@@ -156,7 +156,7 @@ impl ChartSource {
     }
 }
 
-impl Source {
+impl DeploymentSource {
     /// Reads the files of the input, downloads its URLs, and builds its kustomize folders.
     pub(crate) async fn files(input: &args::Input, sops: &mut Sops<'_>) -> Result<Self, Error> {
         if input.is_empty() {
@@ -212,7 +212,7 @@ impl Deployment<'_> {
         is_json: bool,
         screen: &Screen,
     ) -> Result<Plan, Error> {
-        let Request { message: mut request, sources, .. } =
+        let PlannerRequest { message: mut request, sources, .. } =
             self.inputs().await?.rendered_offline(planner, offline).await?;
         let mut planned = plan::plan(planner, request.clone()).await;
         if let Err(Refusal::Problems(problems)) = &planned
@@ -229,18 +229,19 @@ impl Deployment<'_> {
         let Self { source, fleet, request, mut sops } = self;
         let common = sops.take_secret_values();
         let Some(fleet) = fleet else {
-            let all = Group { clusters: request.clusters.clone(), secret_values: common, ..Group::default() };
+            let all =
+                ClusterGroup { clusters: request.clusters.clone(), secret_values: common, ..ClusterGroup::default() };
             return Ok(Inputs { source, request, groups: vec![all] });
         };
         let mut groups = Vec::new();
-        for Values { clusters, files } in fleet.values(&request.clusters)? {
+        for ClusterValueFiles { clusters, files } in fleet.values(&request.clusters)? {
             let mut overrides = Vec::new();
             // A deployment by its name has no chart, and so needs no key.
-            for path in if matches!(source, Source::Chart(_)) { files } else { Vec::new() } {
+            for path in if matches!(source, DeploymentSource::Chart(_)) { files } else { Vec::new() } {
                 overrides.push(Argument::read(&path, &args::Tls::default(), &mut sops).await?);
             }
             let secret_values = [common.clone(), sops.take_secret_values()].concat();
-            groups.push(Group { clusters, overrides, secret_values, ..Group::default() });
+            groups.push(ClusterGroup { clusters, overrides, secret_values, ..ClusterGroup::default() });
         }
         Ok(Inputs { source, request: PlanRequest { fleet: Some(fleet.input()), one_plan: true, ..request }, groups })
     }
@@ -251,9 +252,9 @@ impl Inputs {
     pub(crate) async fn origin(self, calls: Calls<'_>) -> Result<Origin<'_>, Error> {
         let request = self.request_with_files(calls.planner);
         Ok(match &self.source {
-            Source::Files { .. } => Origin::Files(request),
-            Source::Name => Origin::Name(request),
-            Source::Chart(source) => {
+            DeploymentSource::Files { .. } => Origin::Files(request),
+            DeploymentSource::Name => Origin::Name(request),
+            DeploymentSource::Chart(source) => {
                 let fetched = source.fetch().await?;
                 let (request, rendered) =
                     Box::pin(chart::request(calls, fetched, source, request, &self.groups)).await?;
@@ -282,7 +283,7 @@ impl Inputs {
 
     /// Returns the digest of all but a chart and the paths of the files.
     pub(crate) fn digest(&self) -> Digest {
-        let of_group = |group: &Group| {
+        let of_group = |group: &ClusterGroup| {
             let files = digest::of(group.files.iter().map(|file| &file.content));
             let values = values::digest(group.overrides.iter());
             digest::of([digest::of(&group.clusters), files, values, group.changes.unwrap_or_default()])
@@ -292,11 +293,11 @@ impl Inputs {
     }
 
     /// Returns the request with the files of the source, unless that is a chart.
-    fn request_with_files<'a>(&self, planner: &'a Planner) -> Request<'a> {
+    fn request_with_files<'a>(&self, planner: &'a Planner) -> PlannerRequest<'a> {
         let sources = sources_of_files(&self.groups);
-        let mut request = Request { planner, message: self.request.clone(), sources, namespace_setting: None };
-        if let Source::Files { files, namespace_setting } = &self.source {
-            let of_group = |group: &Group| OfClusters {
+        let mut request = PlannerRequest { planner, message: self.request.clone(), sources, namespace_setting: None };
+        if let DeploymentSource::Files { files, namespace_setting } = &self.source {
+            let of_group = |group: &ClusterGroup| OfClusters {
                 clusters: group.clusters.clone(),
                 files: [&files[..], &group.files].concat(),
             };
@@ -307,13 +308,17 @@ impl Inputs {
         request
     }
 
-    async fn rendered_offline<'a>(self, planner: &'a Planner, offline: &args::Offline) -> Result<Request<'a>, Error> {
+    async fn rendered_offline<'a>(
+        self,
+        planner: &'a Planner,
+        offline: &args::Offline,
+    ) -> Result<PlannerRequest<'a>, Error> {
         let mut request = self.request_with_files(planner);
-        let Source::Chart(mut source) = self.source else { return Ok(request) };
+        let DeploymentSource::Chart(mut source) = self.source else { return Ok(request) };
         source.helm.clone_from(&offline.helm);
         let chart = source.fetch().await?;
         let mut rendered = Vec::new();
-        for Group { clusters, overrides, .. } in self.groups {
+        for ClusterGroup { clusters, overrides, .. } in self.groups {
             let provided_apis = source.apis_provided_on(&clusters[0]);
             let release = Release { provided_apis, ..release_without_cluster(&request.message, overrides) };
             let manifests = chart.render_offline(&release, offline).await?;
@@ -325,8 +330,8 @@ impl Inputs {
 }
 
 /// Returns the sources of a plan that has no chart. There are none unless something was encrypted.
-fn sources_of_files(groups: &[Group]) -> Vec<v1::PlanSource> {
-    let source = |group: &Group| v1::PlanSource {
+fn sources_of_files(groups: &[ClusterGroup]) -> Vec<v1::PlanSource> {
+    let source = |group: &ClusterGroup| v1::PlanSource {
         clusters: group.clusters.clone(),
         secret_values: group.secret_values.clone(),
         ..v1::PlanSource::default()

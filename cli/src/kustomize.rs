@@ -14,7 +14,7 @@ use tokio::process::Command;
 use crate::{
     download,
     error::Error,
-    program::{self, Failure, Pipes},
+    program::{self, Pipes, ProgramFailure},
     sops::{Sops, in_output::has_ciphertext},
     yaml,
 };
@@ -47,7 +47,7 @@ async fn run(folder: &Path, name: &str) -> Result<Vec<u8>, Error> {
     for (program, verb) in [("kustomize", "build"), ("kubectl", "kustomize")] {
         match program::output(Command::new(program).args([verb, "--"]).arg(folder), Pipes::default()).await {
             Ok(content) => return Ok(content),
-            Err(Failure::Said(said)) => {
+            Err(ProgramFailure::Said(said)) => {
                 let mut said = download::without_credentials(&said);
                 // A URL may also be taken for a path, which has lost the second slash of its scheme.
                 if let Some(credentials) = userinfo(&folder.to_string_lossy()) {
@@ -55,7 +55,7 @@ async fn run(folder: &Path, name: &str) -> Result<Vec<u8>, Error> {
                 }
                 return Err(Error::Program { what: format!("{program} cannot build {name}"), said });
             }
-            Err(Failure::Missing) => {}
+            Err(ProgramFailure::Missing) => {}
         }
     }
     Err(Error::Usage(format!(

@@ -17,7 +17,7 @@ use tokio::{
 
 use crate::limits::MAX_BYTES;
 
-pub(crate) enum Failure {
+pub(crate) enum ProgramFailure {
     Missing,
     /// What it has printed on standard error, or why it could not run.
     Said(String),
@@ -57,7 +57,7 @@ impl Pipe {
 }
 
 /// Returns the standard output of a program. Dropping the future kills it.
-pub(crate) async fn output(command: &mut Command, Pipes { stdin, files }: Pipes) -> Result<Vec<u8>, Failure> {
+pub(crate) async fn output(command: &mut Command, Pipes { stdin, files }: Pipes) -> Result<Vec<u8>, ProgramFailure> {
     let mut names: Vec<_> = files.iter().map(|pipe| (pipe.path(), pipe.shown.clone())).collect();
     // `/dev/fd/3` is also the beginning of `/dev/fd/31`.
     names.sort_by_key(|(path, _)| std::cmp::Reverse(path.len()));
@@ -83,13 +83,13 @@ pub(crate) async fn output(command: &mut Command, Pipes { stdin, files }: Pipes)
     };
     match ran.await {
         Ok((status, out, _)) if status.success() => Ok(out),
-        Ok((status, _, said)) if said.trim_ascii().is_empty() => Err(Failure::Said(status.to_string())),
+        Ok((status, _, said)) if said.trim_ascii().is_empty() => Err(ProgramFailure::Said(status.to_string())),
         Ok((.., said)) => {
             let said = String::from_utf8_lossy(&said).into_owned();
-            Err(Failure::Said(names.iter().fold(said, |text, (path, shown)| text.replace(path, shown))))
+            Err(ProgramFailure::Said(names.iter().fold(said, |text, (path, shown)| text.replace(path, shown))))
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Failure::Missing),
-        Err(error) => Err(Failure::Said(error.to_string())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(ProgramFailure::Missing),
+        Err(error) => Err(ProgramFailure::Said(error.to_string())),
     }
 }
 

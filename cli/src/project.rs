@@ -23,11 +23,11 @@ use std::{cell::RefCell, collections::HashSet, env};
 use switchyard_planner::document::{Map, Node, to_json};
 use switchyard_proto::v1::{Problem, Warning};
 
-pub(crate) use self::{deployments::Declared, describe::Described, files::Files};
+pub(crate) use self::{deployments::Declared, describe::Described, files::ProjectFiles};
 use self::{
     environment::Environment,
-    reader::{Reader, field},
-    variables::{Cluster, Variables},
+    reader::{ProjectReader, field},
+    variables::{ClusterVariables, Variables},
 };
 use crate::{
     args::{self, Selection},
@@ -58,7 +58,7 @@ pub(crate) enum Extent {
 }
 
 /// A deployment that a command is about.
-pub(crate) struct Chosen<'p> {
+pub(crate) struct SelectedDeployment<'p> {
     pub(crate) declared: &'p Declared,
     pub(crate) clusters: Vec<String>,
     /// Positions among the chosen ones.
@@ -66,11 +66,15 @@ pub(crate) struct Chosen<'p> {
 }
 
 impl<'a> Project<'a> {
-    pub(crate) async fn read(flags: &args::Project, extent: Extent, files: &mut Files<'a>) -> Result<Self, Error> {
+    pub(crate) async fn read(
+        flags: &args::ProjectArgs,
+        extent: Extent,
+        files: &mut ProjectFiles<'a>,
+    ) -> Result<Self, Error> {
         let map = files.map();
         let root = files.document(flags.file(), None).await?.root;
         let mut variables = Variables::default();
-        let mut reader = Reader::new(map, &variables, Cluster::None);
+        let mut reader = ProjectReader::new(map, &variables, ClusterVariables::None);
         let outline = outline(&mut reader, &root);
         let (name, fields) = reader.finish(outline).map_err(|problems| files.show(&problems))?;
         let environments = fields.get("environments").and_then(Node::as_map).cloned().unwrap_or_default();
@@ -90,7 +94,7 @@ impl<'a> Project<'a> {
         unused.retain(|name| !variables::names_in(&text).any(|used| used == name));
         vars::set(&mut variables, &flags.vars);
 
-        let mut reader = Reader::new(map, &variables, Cluster::None);
+        let mut reader = ProjectReader::new(map, &variables, ClusterVariables::None);
         let read = deployments::read(&mut reader, &fields, &environments, &variables.environment);
         let (deployments, warnings) = reader.finish(read).map_err(|problems| files.show(&problems))?;
         let environment = Environment::read(&chosen.node, &deployments, &variables, extent, files).await?;
@@ -116,12 +120,12 @@ impl<'a> Project<'a> {
     }
 
     /// Shows what is valid in its selectors, and most likely not meant. With `is_strict`, that is a problem.
-    pub(crate) fn check_selectors(&self, is_strict: bool, files: &Files<'_>) -> Result<(), Error> {
-        let doubts = self.fleet().doubts();
-        if is_strict && !doubts.is_empty() {
-            return Err(files.show(&doubts));
+    pub(crate) fn check_selectors(&self, is_strict: bool, files: &ProjectFiles<'_>) -> Result<(), Error> {
+        let fleet_warnings = self.fleet().warnings();
+        if is_strict && !fleet_warnings.is_empty() {
+            return Err(files.show(&fleet_warnings));
         }
-        warn(&doubts, files);
+        warn(&fleet_warnings, files);
         Ok(())
     }
 
@@ -141,7 +145,11 @@ impl<'a> Project<'a> {
     }
 
     /// Returns the deployments that the flags choose and that have one of these clusters, each after its needs.
-    pub(crate) fn choose(&self, selection: &Selection, clusters: &[String]) -> Result<Vec<Chosen<'_>>, Error> {
+    pub(crate) fn choose(
+        &self,
+        selection: &Selection,
+        clusters: &[String],
+    ) -> Result<Vec<SelectedDeployment<'_>>, Error> {
         let names: Vec<_> = self.deployments.iter().map(|declared| declared.name.as_str()).collect();
         let needs: Vec<_> = self.deployments.iter().map(|declared| declared.needs.clone()).collect();
         let place = format!("project {} in environment {}", self.name, self.environment());
@@ -156,7 +164,7 @@ impl<'a> Project<'a> {
             return Err(Error::Usage(format!("no deployment of {place} is left by --only, --except and --context")));
         }
         let with_needs = part.iter().zip(order::within(&needs, &part));
-        let chosen = |(&position, needs)| Chosen {
+        let chosen = |(&position, needs)| SelectedDeployment {
             declared: &self.deployments[position],
             clusters: clusters_of(position),
             needs,
@@ -166,7 +174,7 @@ impl<'a> Project<'a> {
 }
 
 /// Checks all that needs no variable, and returns the name of the project and its keys.
-fn outline(reader: &mut Reader<'_>, root: &Node<'static>) -> Option<(String, Map<'static>)> {
+fn outline(reader: &mut ProjectReader<'_>, root: &Node<'static>) -> Option<(String, Map<'static>)> {
     let fields = reader.fields(root, "a project", &[KEYS])?;
     // What is missing may be the key that is misspelled.
     let may_lack_keys = reader.problems.is_empty();
@@ -204,9 +212,9 @@ fn suggestion<'k>(name: &str, known: impl Iterator<Item = &'k str>) -> Option<St
     if distance <= name.len().div_ceil(3).min(2) { Some(format!("did you mean `{nearest}`?")) } else { None }
 }
 
-fn warn(doubts: &[Problem], files: &Files<'_>) {
-    for doubt in doubts {
-        let Problem { message, at, files: names, .. } = files.map().original_problem(doubt);
+fn warn(problems: &[Problem], files: &ProjectFiles<'_>) {
+    for problem in problems {
+        let Problem { message, at, files: names, .. } = files.map().original_problem(problem);
         let file = names.into_iter().next().unwrap_or_default();
         let warning = Warning { code: "PROJECT_DOUBTFUL".into(), message, at, file, ..Warning::default() };
         files.screen().note(&render::warning(&warning, &originals(files.screen())));

@@ -24,7 +24,7 @@ mod text;
 
 pub(crate) use self::{
     board::Tag,
-    changes::{DryRuns, changes_of, question},
+    changes::{RolloutDryRuns, changes_of, question},
     deployments::{deployments, history, status},
     drift::DriftReport,
     findings::{caution, error, problem, quotation, remark, valid, valid_on_clusters, warning},

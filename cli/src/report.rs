@@ -18,7 +18,7 @@ use crate::{
     model::{
         names::{Label, date_and_time, design_name},
         run::Run,
-        states::{State, Tone, clusters_by_state, ending_of_rollback, state_name, state_of},
+        states::{StateLabel, Tone, clusters_by_state, ending_of_rollback, state_name, state_of},
     },
     picture::visible,
 };
@@ -36,7 +36,7 @@ pub fn html(
 }
 
 pub(crate) fn page(run: &Run, preview: &Run) -> Result<String, askama::Error> {
-    let page = Page {
+    let page = RunPage {
         nonce: uuid::Uuid::new_v4().simple().to_string(),
         title: title(run),
         verdict: verdict(run),
@@ -57,22 +57,22 @@ pub(crate) fn page(run: &Run, preview: &Run) -> Result<String, askama::Error> {
 
 #[derive(Template)]
 #[template(path = "report.html")]
-struct Page<'a> {
+struct RunPage<'a> {
     /// Marks the page's own style and script; its Content-Security-Policy allows nothing else.
     nonce: String,
     title: String,
-    verdict: State,
+    verdict: StateLabel,
     /// In what state a run that has not succeeded has left the design.
     state: Option<&'static str>,
     facts: Vec<(&'static str, String)>,
     notices: Vec<String>,
-    counts: Vec<(State, usize)>,
+    counts: Vec<(StateLabel, usize)>,
     failures: Vec<failures::Failed>,
     graph: Result<graph::Graph, &'static str>,
     timeline: timeline::Timeline,
     changes: Vec<changes::Changed>,
     tables: Vec<notes::Table>,
-    components: Vec<notes::Row>,
+    components: Vec<notes::ComponentRow>,
     run: &'a Run<'a>,
 }
 
@@ -131,23 +131,23 @@ fn state(run: &Run) -> Option<&'static str> {
     if verdict_says_all { None } else { state_of(summary) }
 }
 
-fn verdict(run: &Run) -> State {
+fn verdict(run: &Run) -> StateLabel {
     if let Some(summary) = run.summary_of_rollback() {
         return ending_of_rollback(summary);
     }
-    let Some(summary) = run.summary else { return State::new("interrupted", Tone::Warn) };
+    let Some(summary) = run.summary else { return StateLabel::new("interrupted", Tone::Warn) };
     let differs = || {
-        run.components.iter().any(|component| component.state == State::DIFFERS)
+        run.components.iter().any(|component| component.state == StateLabel::DIFFERS)
             || run.left_overs.iter().any(|left_over| left_over.change() == Change::Removed)
     };
     match summary.verdict() {
-        Verdict::Cancelled => State::new("cancelled", Tone::Warn),
-        _ if run.started.comparison && differs() => State::DIFFERS,
-        Verdict::Succeeded if run.started.comparison => State::new("no differences", Tone::Good),
-        Verdict::Succeeded => State::SUCCEEDED,
-        Verdict::Partial if state_name(summary.state()).is_none() => State::new("partial", Tone::Warn),
-        Verdict::Partial | Verdict::Failed => State::new("failed", Tone::Bad),
-        Verdict::Unspecified => State::new("unknown verdict", Tone::Warn),
+        Verdict::Cancelled => StateLabel::new("cancelled", Tone::Warn),
+        _ if run.started.comparison && differs() => StateLabel::DIFFERS,
+        Verdict::Succeeded if run.started.comparison => StateLabel::new("no differences", Tone::Good),
+        Verdict::Succeeded => StateLabel::SUCCEEDED,
+        Verdict::Partial if state_name(summary.state()).is_none() => StateLabel::new("partial", Tone::Warn),
+        Verdict::Partial | Verdict::Failed => StateLabel::new("failed", Tone::Bad),
+        Verdict::Unspecified => StateLabel::new("unknown verdict", Tone::Warn),
     }
 }
 
@@ -204,11 +204,14 @@ fn notices(run: &Run) -> Vec<String> {
     notices
 }
 
-fn counts(run: &Run) -> Vec<(State, usize)> {
+fn counts(run: &Run) -> Vec<(StateLabel, usize)> {
     // Without the plan, components that never started are known only by their number.
     let unseen = (run.started.step_count as usize).saturating_sub(run.components.len());
-    let states =
-        run.components.iter().map(|component| component.state).chain(std::iter::repeat_n(State::NO_RESULT, unseen));
+    let states = run
+        .components
+        .iter()
+        .map(|component| component.state)
+        .chain(std::iter::repeat_n(StateLabel::NO_RESULT, unseen));
     let mut counts = std::collections::BTreeMap::new();
     for state in states {
         *counts.entry(state).or_default() += 1;

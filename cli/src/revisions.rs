@@ -6,13 +6,13 @@ use crate::records;
 
 /// The revision that one cluster is to get.
 #[derive(Clone, Copy)]
-pub(crate) struct Chosen<'a> {
+pub(crate) struct ClusterRevision<'a> {
     pub(crate) cluster: &'a str,
     pub(crate) deployment: &'a v1::Deployment,
     pub(crate) revision: &'a v1::Revision,
 }
 
-impl<'a> Chosen<'a> {
+impl<'a> ClusterRevision<'a> {
     /// Chooses the revision that was last applied. The error follows the name of the deployment.
     pub(crate) fn current(cluster: &'a str, deployment: &'a v1::Deployment) -> Result<Self, &'static str> {
         match deployment.revisions.iter().find(|revision| revision.number == deployment.revision) {
@@ -33,8 +33,8 @@ impl<'a> Chosen<'a> {
 }
 
 /// Adds the revisions of at least one cluster to `options`. Also returns what is known of the plan's header.
-pub(crate) fn plan(all: &[Chosen<'_>], options: v1::StoredPlan) -> (v1::StoredPlan, v1::PlanHeader) {
-    let mut groups = Vec::<(Chosen<'_>, Vec<String>)>::new();
+pub(crate) fn plan(all: &[ClusterRevision<'_>], options: v1::StoredPlan) -> (v1::StoredPlan, v1::PlanHeader) {
+    let mut groups = Vec::<(ClusterRevision<'_>, Vec<String>)>::new();
     for chosen in all {
         // Equal objects may come from other values, and each cluster gets its own back.
         let is_same = |known: &v1::Revision| {
@@ -45,7 +45,7 @@ pub(crate) fn plan(all: &[Chosen<'_>], options: v1::StoredPlan) -> (v1::StoredPl
             None => groups.push((*chosen, vec![chosen.cluster.to_owned()])),
         }
     }
-    let Chosen { deployment, revision, .. } = all[0];
+    let ClusterRevision { deployment, revision, .. } = all[0];
     let clusters_differ = groups.len() > 1;
     let version = if clusters_differ { String::new() } else { revision.version.clone() };
     let header = v1::PlanHeader {

@@ -30,7 +30,7 @@ pub(crate) fn list(
 }
 
 #[derive(PartialEq, Eq)]
-enum DryRuns {
+enum DryRunFilter {
     LeftOut,
     Count,
 }
@@ -54,13 +54,13 @@ pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, E
     let open = ListRolloutsRequest { open: true, ..named.clone() };
     // A dry run must not hide the rollout before it, which may have failed.
     let searches = [
-        (open, DryRuns::LeftOut, 2),
-        (named.clone(), DryRuns::LeftOut, 1),
-        (named, DryRuns::Count, 1),
-        (prefixed, DryRuns::Count, 2),
+        (open, DryRunFilter::LeftOut, 2),
+        (named.clone(), DryRunFilter::LeftOut, 1),
+        (named, DryRunFilter::Count, 1),
+        (prefixed, DryRunFilter::Count, 2),
     ];
     for (request, dry_runs, most) in searches {
-        let found = list(executor, request).try_filter(|info| ready(dry_runs == DryRuns::Count || !info.dry_run));
+        let found = list(executor, request).try_filter(|info| ready(dry_runs == DryRunFilter::Count || !info.dry_run));
         match &found.take(most).try_collect::<Vec<_>>().await?[..] {
             [] => {}
             [one] => return Ok(one.rollout_id.clone()),

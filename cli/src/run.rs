@@ -31,7 +31,7 @@ pub(crate) enum Method {
 }
 
 /// What Execute or Compare is sent.
-pub(crate) struct Call {
+pub(crate) struct RunCall {
     pub(crate) method: Method,
     pub(crate) parts: Arc<Vec<EncodedPart>>,
     pub(crate) stored: Option<v1::StoredPlan>,
@@ -40,18 +40,18 @@ pub(crate) struct Call {
     pub(crate) sources: Vec<v1::PlanSource>,
 }
 
-pub(crate) enum Source {
-    Start(Box<Call>),
+pub(crate) enum EventSource {
+    Start(Box<RunCall>),
     Watch { run_id: String },
 }
 
 type Events = BoxStream<'static, Result<ExecuteResponse, Status>>;
 
-struct Follower<'a> {
+struct RunEventFollower<'a> {
     executor: &'a Executor,
     stop: &'a CancellationToken,
     /// The call and its request id, with which a repeated call joins the run instead of starting another.
-    call: Option<(Box<Call>, String)>,
+    call: Option<(Box<RunCall>, String)>,
     run_id: Option<String>,
     sequence: u64,
     /// When the executor began to respond to the current call.
@@ -62,16 +62,16 @@ struct Follower<'a> {
 /// and only stops watching any other.
 pub(crate) async fn follow(
     executor: &Executor,
-    source: Source,
+    source: EventSource,
     (screen, stop): (&Screen, &CancellationToken),
     mut each: impl FnMut(ExecuteResponse),
 ) -> Result<(), Error> {
     let (call, run_id) = match source {
-        Source::Start(_) if stop.is_cancelled() => return Err(Error::Interrupted),
-        Source::Start(call) => (Some((call, uuid::Uuid::new_v4().to_string())), None),
-        Source::Watch { run_id } => (None, Some(run_id)),
+        EventSource::Start(_) if stop.is_cancelled() => return Err(Error::Interrupted),
+        EventSource::Start(call) => (Some((call, uuid::Uuid::new_v4().to_string())), None),
+        EventSource::Watch { run_id } => (None, Some(run_id)),
     };
-    let mut follower = Follower { executor, stop, call, run_id, sequence: 0, opened: None };
+    let mut follower = RunEventFollower { executor, stop, call, run_id, sequence: 0, opened: None };
     let mut outage = Outage::default();
     loop {
         let before = follower.sequence;
@@ -115,7 +115,7 @@ pub(crate) async fn follow(
 /// Does the same as [`follow`], and shows the events.
 pub(crate) async fn show(
     executor: &Executor,
-    source: Source,
+    source: EventSource,
     (screen, stop): (&Screen, &CancellationToken),
     live: &mut Live<'_>,
 ) -> Result<(), Error> {
@@ -124,7 +124,7 @@ pub(crate) async fn show(
     screen.reminding(following, async || live.borrow().reminder()).await
 }
 
-impl Follower<'_> {
+impl RunEventFollower<'_> {
     async fn read(&mut self, each: &mut impl FnMut(ExecuteResponse)) -> Result<(), Status> {
         let mut events = self.open().await?;
         self.opened = Some(Instant::now());

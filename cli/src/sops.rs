@@ -9,10 +9,10 @@ use bytes::Bytes;
 use serde_json::Value;
 use tokio::process::Command;
 
-use self::format::Format;
+use self::format::SopsFormat;
 use crate::{
     error::Error,
-    program::{self, Failure, Pipes},
+    program::{self, Pipes, ProgramFailure},
     render::{self, Screen},
 };
 
@@ -32,14 +32,14 @@ pub(crate) struct Sops<'a> {
     without_key: WithoutKey,
     screen: &'a Screen,
     /// Each file is decrypted once.
-    by_content: HashMap<Bytes, Decrypted>,
+    by_content: HashMap<Bytes, DecryptedFile>,
     /// Those of the files since the last call of [`Sops::take_secret_values`].
     secret_values: BTreeSet<String>,
 }
 
 /// An encrypted file in plain text.
 #[derive(Clone)]
-struct Decrypted {
+struct DecryptedFile {
     content: Bytes,
     /// Each encrypted value as it stands in the file, and what it stands for.
     values: Vec<(String, Value)>,
@@ -62,8 +62,8 @@ impl<'a> Sops<'a> {
     }
 
     /// Returns `None` if the file is not encrypted.
-    async fn decrypt(&mut self, name: &str, content: &Bytes) -> Result<Option<Decrypted>, Error> {
-        let Some(format) = Format::of(name, content) else { return Ok(None) };
+    async fn decrypt(&mut self, name: &str, content: &Bytes) -> Result<Option<DecryptedFile>, Error> {
+        let Some(format) = SopsFormat::of(name, content) else { return Ok(None) };
         if !self.by_content.contains_key(content) {
             let decrypted = match run(name, format, content.clone()).await {
                 Ok(plain) => format.compare(content, plain),
@@ -71,7 +71,7 @@ impl<'a> Sops<'a> {
                     let text =
                         format!("{error}; its encrypted values are replaced by placeholders, and are not checked");
                     self.screen.note(&render::caution(&text));
-                    Decrypted {
+                    DecryptedFile {
                         secret_values: Vec::new(),
                         ..format.compare(content, format.with_placeholders(content))
                     }
@@ -96,15 +96,15 @@ fn is_comment(item: &Value) -> bool {
     item.as_str().is_some_and(|text| is_ciphertext(text) && text.ends_with("type:comment]"))
 }
 
-async fn run(name: &str, format: Format, content: Bytes) -> Result<Bytes, Error> {
+async fn run(name: &str, format: SopsFormat, content: Bytes) -> Result<Bytes, Error> {
     let mut pipes = Pipes::default();
     let path = pipes.file(content, name).map_err(Error::System)?;
     let mut sops = Command::new("sops");
     sops.args(["--decrypt", "--input-type", format.name(), "--output-type", format.name(), &path]);
     program::output(&mut sops, pipes).await.map(Bytes::from).map_err(|failure| match failure {
-        Failure::Missing => Error::Usage(format!(
+        ProgramFailure::Missing => Error::Usage(format!(
             "{name} is encrypted with SOPS, and sops is not on PATH; install it as https://getsops.io/docs/ describes"
         )),
-        Failure::Said(said) => Error::Program { what: format!("sops cannot decrypt {name}"), said },
+        ProgramFailure::Said(said) => Error::Program { what: format!("sops cannot decrypt {name}"), said },
     })
 }

@@ -20,10 +20,10 @@ const NEAR: usize = 4_096;
 
 /// The files that were parsed, and those that were generated from them. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct SourceMap(Arc<Mutex<Files>>);
+pub(crate) struct SourceMap(Arc<Mutex<SourceFiles>>);
 
 #[derive(Default)]
-struct Files {
+struct SourceFiles {
     /// In the order of their positions.
     originals: Vec<Original>,
     /// By the name of the generated file.
@@ -91,7 +91,7 @@ impl SourceMap {
             writer.value(document, None, "");
         }
         let content = Bytes::from(writer.text);
-        let Files { lines, names, .. } = &mut *self.files();
+        let SourceFiles { lines, names, .. } = &mut *self.files();
         let name = names.entry((name.to_owned(), content.clone())).or_insert_with(|| {
             let unique = format!("{name} (generated, {})", lines.len() + 1);
             lines.insert(unique.clone(), writer.lines);
@@ -172,7 +172,7 @@ impl SourceMap {
         }
     }
 
-    fn files(&self) -> MutexGuard<'_, Files> {
+    fn files(&self) -> MutexGuard<'_, SourceFiles> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -184,7 +184,7 @@ impl std::fmt::Debug for SourceMap {
     }
 }
 
-impl Files {
+impl SourceFiles {
     /// Returns the file that has a position, and its text before and after that.
     fn split(&self, at: At) -> Option<(&Original, &str, &str)> {
         let count = self.originals.partition_point(|original| original.start <= at.offset());

@@ -29,7 +29,7 @@ fn millis(millis: i64) -> Option<prost_types::Duration> {
 }
 
 fn strings(texts: &[&str]) -> Vec<String> {
-    texts.iter().map(|&it| it.into()).collect()
+    texts.iter().map(|&text| text.into()).collect()
 }
 
 fn done(change: Change) -> TargetResult {
@@ -63,7 +63,8 @@ impl Run {
     }
 
     fn event(&mut self, at: i64, event: Event) {
-        let time = millis(at).map(|it| prost_types::Timestamp { seconds: 1_790_000_000 + it.seconds, nanos: it.nanos });
+        let time = millis(at)
+            .map(|offset| prost_types::Timestamp { seconds: 1_790_000_000 + offset.seconds, nanos: offset.nanos });
         self.events.push(ExecuteResponse { sequence: self.events.len() as u64 + 1, time, event: Some(event) });
     }
 
@@ -79,7 +80,7 @@ impl Run {
             component: component.clone(),
             object: Some(ObjectIdentity { api_version: "v1".into(), kind, namespace, name }),
             depends_on: strings(depends_on),
-            runs_after: self.steps.first().map(|it| it.id.clone()).into_iter().collect(),
+            runs_after: self.steps.first().map(|first_step| first_step.id.clone()).into_iter().collect(),
             route: Some(plan_step::Route::Direct(DirectRoute { clusters: Vec::new(), manifest: SECRET.into() })),
             ..Default::default()
         });
@@ -129,7 +130,7 @@ impl Run {
 
 /// A deployment to two clusters that fails on one, or the dry run before it.
 fn shop(dry_run: bool) -> Run {
-    let mut run = Run::new("shop", &["east", "west"], |it| it.dry_run = dry_run);
+    let mut run = Run::new("shop", &["east", "west"], |started| started.dry_run = dry_run);
     let changed =
         |path, before, after| if dry_run { configured(path, before, after) } else { done(Change::Configured) };
     let same = [done(Change::Unchanged)];
@@ -177,8 +178,11 @@ fn text(page: &str, id: &str) -> String {
         "header" => ("<header".into(), "</header>"),
         id => (format!("\n<details id=\"{id}\""), "\n</details>"),
     };
-    let part = page.split_once(&from).and_then(|(_, rest)| rest.split_once(to)).map_or("", |it| it.0);
-    let texts = part.split('<').filter_map(|it| it.split_once('>')).flat_map(|it| it.1.split_whitespace());
+    let part = page.split_once(&from).and_then(|(_, rest)| rest.split_once(to)).map_or("", |halves| halves.0);
+    let texts = part
+        .split('<')
+        .filter_map(|fragment| fragment.split_once('>'))
+        .flat_map(|tag_and_text| tag_and_text.1.split_whitespace());
     texts.collect::<Vec<_>>().join(" ")
 }
 
@@ -293,7 +297,7 @@ fn the_title_says_what_a_run_was_for_and_a_rollback_is_judged_by_its_state() {
 
 #[test]
 fn a_difference_in_a_comparison_is_no_failure() {
-    let mut run = Run::new("shop", &["east", "west"], |it| it.comparison = true);
+    let mut run = Run::new("shop", &["east", "west"], |started| started.comparison = true);
     let mut diff = configured("spec.replicas", json!(5), json!(2)).diff;
     diff[0].changed_by = Some(FieldOwner { manager: "kubectl-scale".into(), ..Default::default() });
     let differs = TargetResult { standing: Standing::Differs.into(), diff, ..failed("NOT_AS_ASKED", "differs") };
@@ -310,7 +314,9 @@ fn a_difference_in_a_comparison_is_no_failure() {
 fn chromium() -> Option<PathBuf> {
     let folders: Vec<_> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
     let names = ["chromium", "chromium-browser", "google-chrome"];
-    let on_path = || names.iter().flat_map(|name| folders.iter().map(move |it| it.join(name))).find(|it| it.is_file());
+    let on_path = || {
+        names.iter().flat_map(|name| folders.iter().map(move |folder| folder.join(name))).find(|path| path.is_file())
+    };
     let found = env::var_os("SWITCHYARD_SANDBOX_CHROMIUM").map(PathBuf::from).or_else(on_path);
     if found.is_none() {
         let advice = "no browser for the tests of the report: install chromium, or set SWITCHYARD_SANDBOX_CHROMIUM";
@@ -326,10 +332,10 @@ fn in_browser(name: &str, page: &str, script: &str) -> Option<Value> {
     let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join("report");
     fs::create_dir_all(&kept).and_then(|()| fs::write(kept.join(format!("{name}.html")), page)).expect("a copy");
     let chromium = chromium()?;
-    let nonce = page.split_once("<script nonce=\"").and_then(|it| it.1.split_once('"')).expect("a nonce").0;
+    let nonce = page.split_once("<script nonce=\"").and_then(|halves| halves.1.split_once('"')).expect("a nonce").0;
     let probe = format!(
         r#"<script nonce="{nonce}">addEventListener("load", () => {{
-            const shown = (selector) => [...document.querySelectorAll(selector)].filter((it) => it.checkVisibility());
+            const shown = (selector) => [...document.querySelectorAll(selector)].filter((element) => element.checkVisibility());
             const type = (text) => {{
                 document.getElementById("filter").value = text;
                 document.getElementById("filter").dispatchEvent(new Event("input"));
@@ -337,7 +343,7 @@ fn in_browser(name: &str, page: &str, script: &str) -> Option<Value> {
             let result;
             try {{ result = (() => {{ {script} }})(); }} catch (error) {{ result = String(error); }}
             document.documentElement.textContent = "RESULT" + JSON.stringify(result).replace(/[<>&]/g,
-                (it) => "\\u00" + it.charCodeAt(0).toString(16)) + "RESULT";
+                (character) => "\\u00" + character.charCodeAt(0).toString(16)) + "RESULT";
         }});</script>"#
     );
     let folder = tempfile::tempdir().expect("a folder");
@@ -355,7 +361,7 @@ fn in_browser(name: &str, page: &str, script: &str) -> Option<Value> {
         .output()
         .unwrap_or_else(|error| panic!("cannot start {}: {error}", chromium.display()));
     let dom = String::from_utf8_lossy(&output.stdout);
-    let result = dom.split("RESULT").nth(1).and_then(|it| serde_json::from_str(it).ok());
+    let result = dom.split("RESULT").nth(1).and_then(|json| serde_json::from_str(json).ok());
     Some(result.unwrap_or_else(|| panic!("no result: {}", String::from_utf8_lossy(&output.stderr))))
 }
 
@@ -373,7 +379,7 @@ fn page_with(text: &str) -> String {
     run.ran(&first, &[], (0, 10), &[TargetResult { warnings: strings(&[text]), kept: kept.clone(), ..changed }]);
     let mut refused = failed(text, text);
     let cause = Cause { field: text.into(), reason: text.into(), message: text.into() };
-    refused.error.iter_mut().for_each(|it| it.causes.push(cause.clone()));
+    refused.error.iter_mut().for_each(|failure| failure.causes.push(cause.clone()));
     run.ran(&second, &[&first], (10, 20), &[refused]);
     run.withheld(&third, &second, &second);
     let object = Some(ObjectRef { kind: text.into(), namespace: text.into(), name: text.into(), ..Default::default() });
@@ -386,7 +392,7 @@ fn page_with(text: &str) -> String {
 fn markup_in_names_creates_no_element_and_runs_no_script() {
     let hostile = r#""'onfocus="ran=1"></title></svg></script></style><script>ran=1</script><img/src="x"/onerror="ran=1">&lt;<!--"#;
     let script = r#"return {
-        elements: [...document.querySelectorAll("*")].map((it) => [it.tagName, ...it.getAttributeNames()].join()),
+        elements: [...document.querySelectorAll("*")].map((element) => [element.tagName, ...element.getAttributeNames()].join()),
         ran: "ran" in window,
         title: document.querySelector("h1").textContent,
     }"#;
@@ -457,12 +463,12 @@ fn a_thousand_components_on_five_clusters_fit_and_can_be_found() {
             rows: shown("#components .item").length,
             changes: shown("#changes .item").length,
             bars: document.querySelectorAll("#timeline .item").length,
-            drawn: shown(".node").flatMap((it) => it.dataset.c.split(" ")).length,
+            drawn: shown(".node").flatMap((node) => node.dataset.c.split(" ")).length,
             boxes: shown(".node").length,
             fits: document.body.scrollHeight < 6000 && document.documentElement.scrollWidth <= innerWidth,
         };
         type("map-777");
-        seen.found = ["#components .item", "#timeline .item", ".node:not(.dim)"].map((it) => shown(it).length);
+        seen.found = ["#components .item", "#timeline .item", ".node:not(.dim)"].map((selector) => shown(selector).length);
         return seen;"##;
     let Some(seen) = in_browser("thousand", &run.page(), script) else { return };
     assert_eq!(

@@ -26,11 +26,11 @@ mod output;
 mod pods;
 mod ports;
 mod prune;
+mod ready_observations;
 mod resumed;
 mod rights;
 mod rollback;
 mod share;
-mod sightings;
 pub(crate) mod soak;
 pub(crate) mod status;
 mod task;
@@ -52,7 +52,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::{
     compare::Compare,
     context::Context,
-    direct::Direct,
+    direct::DirectActions,
     dry_run::DryRun,
     execute::Execute,
     expected::Changed,
@@ -60,43 +60,47 @@ pub(crate) use self::{
 };
 use crate::{
     kubernetes::{
-        client::access::Reader,
-        objects::{Cluster, lease::Inventory, logs, readiness::Report},
+        client::access::KubeconfigRecipient,
+        objects::{Cluster, lease::KindInventory, logs, readiness::ReadinessReport},
     },
     mask::Secrets,
     plan::{
         Plan,
-        outcome::{Standing, UnitOutcome},
+        outcome::{PredecessorState, UnitOutcome},
         removal::OwnRights,
         target::{ClusterIx, Clusters, StepIx, Target},
     },
     policy::{
-        deletion::Kept,
+        deletion::KeepDecision,
         diff::changes::FieldDiff,
         responses::{
             classify::Verdict,
-            failure::{Cause, Failure},
+            failure::{Failure, FailureCause},
         },
     },
 };
 
 /// One cluster of a plan, and the access to it.
-pub(crate) struct Site {
+pub(crate) struct ClusterHandle {
     pub(crate) cluster: Arc<Cluster>,
     /// Kubeconfig for adapters: self-contained, with access to this cluster only. Empty if the plan calls no adapter.
     pub(crate) for_adapters: String,
 }
 
-impl Site {
+impl ClusterHandle {
     /// Returns the kubeconfig for a call of an adapter, with the current credential. If there is none, that from the start of the
     /// run may still be valid.
     pub(crate) async fn for_adapter_call(&self) -> String {
-        self.cluster.cluster_config().kubeconfig(Reader::Adapter).await.unwrap_or_else(|_| self.for_adapters.clone())
+        self.cluster
+            .cluster_config()
+            .kubeconfig(KubeconfigRecipient::Adapter)
+            .await
+            .unwrap_or_else(|_| self.for_adapters.clone())
     }
 }
 
 /// Request for one attempt at a unit.
-pub(crate) struct Order {
+pub(crate) struct AttemptRequest {
     pub(crate) step: StepIx,
     pub(crate) target: Target,
     /// Number of the attempt, from 1.
@@ -104,12 +108,12 @@ pub(crate) struct Order {
     /// Start of the first attempt, if an attempt since then may have been carried out although its answer was lost.
     pub(crate) lost_since: Option<Instant>,
     /// Deadline for an answer.
-    pub(crate) answer_deadline: Instant,
+    pub(crate) response_deadline: Instant,
     /// Deadline of the step on this target.
     pub(crate) deadline: Instant,
     /// Steps that had to end before this one and did not succeed on this target.
-    pub(crate) without: Vec<(StepIx, Standing)>,
-    pub(crate) progress: Progress,
+    pub(crate) without: Vec<(StepIx, PredecessorState)>,
+    pub(crate) progress: ProgressReporter,
     /// Interrupts waits, never writes (D23).
     pub(crate) stop: CancellationToken,
 }
@@ -124,14 +128,14 @@ pub(crate) enum Update {
     /// A hook or Job has written to its log.
     Output(Box<v1::ContainerOutput>),
     /// The last look waits until an object whose step has ended is ready again.
-    Recovering(Relapse),
+    Recovering(LostReadiness),
     /// That has not happened.
-    NoLongerReady(Relapse),
+    NoLongerReady(LostReadiness),
 }
 
 /// An object that was ready, and is not any more.
 #[derive(Debug)]
-pub(crate) struct Relapse {
+pub(crate) struct LostReadiness {
     pub(crate) step: StepIx,
     pub(crate) cluster: ClusterIx,
     pub(crate) ready: Ready,
@@ -139,13 +143,13 @@ pub(crate) struct Relapse {
 
 /// Reports an attempt's progress to the driver.
 #[derive(Clone)]
-pub(crate) struct Progress {
+pub(crate) struct ProgressReporter {
     pub(crate) step: StepIx,
     pub(crate) target: Target,
     pub(crate) updates: mpsc::UnboundedSender<Update>,
 }
 
-impl Progress {
+impl ProgressReporter {
     /// Reports that the write is done and only waiting is left. This frees the attempt's place among the writes in
     /// flight, and releases the steps that wait only for the write.
     pub(crate) fn written(&self) {
@@ -174,19 +178,19 @@ pub(crate) enum Reversal {
 }
 
 /// Result of an attempt.
-pub(crate) struct Attempt {
-    pub(crate) result: Result<Done, Verdict>,
+pub(crate) struct AttemptResult {
+    pub(crate) result: Result<UnitSuccess, Verdict>,
     /// Number of write requests that were sent.
     pub(crate) sent: u32,
     /// Time until the one write was answered, if known.
     pub(crate) took: Option<Duration>,
     pub(crate) warnings: Vec<String>,
     /// State found on each cluster, if an adapter did the work (D26).
-    pub(crate) checked: Vec<Checked>,
+    pub(crate) checked: Vec<ClusterCheckResult>,
     /// Observed state, in a dry run or a comparison.
     pub(crate) observed: Option<Box<Observed>>,
     /// Why the object was not deleted.
-    pub(crate) kept: Option<Box<Kept>>,
+    pub(crate) kept: Option<Box<KeepDecision>>,
     /// What the attempt has changed, if it then failed.
     pub(crate) changed: Option<v1::Change>,
     /// Whether it has run, if it is a hook.
@@ -194,14 +198,14 @@ pub(crate) struct Attempt {
 }
 
 /// State found on one cluster.
-pub(crate) struct Checked {
+pub(crate) struct ClusterCheckResult {
     pub(crate) cluster: ClusterIx,
     pub(crate) outcome: UnitOutcome,
     pub(crate) change: Option<v1::Change>,
     pub(crate) failure: Option<Failure>,
     pub(crate) object: Option<ObjectId>,
     pub(crate) readiness: Option<Ready>,
-    pub(crate) kept: Option<Box<Kept>>,
+    pub(crate) kept: Option<Box<KeepDecision>>,
 }
 
 /// State of an object that a dry run or a comparison is based on.
@@ -220,21 +224,21 @@ pub(crate) struct Observed {
     pub(crate) would_fail: Option<Failure>,
 }
 
-impl Attempt {
+impl AttemptResult {
     /// Returns an attempt with this result, which sent this many writes.
-    pub(crate) fn new(result: Result<Done, Verdict>, sent: u32, warnings: Vec<String>) -> Self {
+    pub(crate) fn new(result: Result<UnitSuccess, Verdict>, sent: u32, warnings: Vec<String>) -> Self {
         let checked = Vec::new();
         Self { result, sent, took: None, warnings, checked, observed: None, kept: None, changed: None, hook: None }
     }
 
     /// Returns an attempt with proven success.
-    pub(crate) fn done(done: Done, sent: u32) -> Self {
+    pub(crate) fn done(done: UnitSuccess, sent: u32) -> Self {
         Self::new(Ok(done), sent, Vec::new())
     }
 
     /// Returns an attempt to revert something that the run has not changed.
     pub(crate) fn nothing_to_revert() -> Self {
-        Self::done(Done::new(v1::Change::Unspecified, None), 0)
+        Self::done(UnitSuccess::new(v1::Change::Unspecified, None), 0)
     }
 
     /// Reports whether the attempt may have changed something that a rollback reverts.
@@ -259,7 +263,7 @@ impl Attempt {
 
 /// Proven success.
 #[derive(Clone, Debug)]
-pub(crate) struct Done {
+pub(crate) struct UnitSuccess {
     /// Unspecified if unknown.
     pub(crate) change: v1::Change,
     /// None if the component is not an object.
@@ -282,7 +286,7 @@ pub(crate) struct Done {
     pub(crate) evidence: v1::Evidence,
 }
 
-impl Done {
+impl UnitSuccess {
     /// Returns success without further details.
     pub(crate) fn new(change: v1::Change, object: Option<ObjectId>) -> Self {
         Self {
@@ -330,25 +334,25 @@ pub(crate) struct LeftOver {
     pub(crate) object: ObjectId,
     /// Id of its component; empty if its annotations name none.
     pub(crate) component: String,
-    pub(crate) fate: Fate,
-    pub(crate) kept: Option<Kept>,
+    pub(crate) fate: LeftOverResult,
+    pub(crate) kept: Option<KeepDecision>,
 }
 
 /// Result of the search for left-overs.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Search {
+pub(crate) struct LeftOverResults {
     pub(crate) found: Vec<LeftOver>,
     /// Whether there was a search.
     pub(crate) is_done: bool,
     /// What it may have missed, one sentence for each cluster.
     pub(crate) warnings: Vec<String>,
     /// What the Leases should record, by the names of their clusters.
-    pub(crate) inventories: BTreeMap<String, Inventory>,
+    pub(crate) inventories: BTreeMap<String, KindInventory>,
 }
 
 /// Result for a left-over.
 #[derive(Clone, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum LeftOverResult {
     /// It is reported and stays.
     Left,
     /// It is gone from the cluster.
@@ -364,7 +368,7 @@ pub(crate) struct Ready {
     /// Explanation for people.
     pub(crate) note: Option<String>,
     /// End of the log of the container that is to blame.
-    pub(crate) log: Option<Box<Cause>>,
+    pub(crate) log: Option<Box<FailureCause>>,
 }
 
 impl Ready {
@@ -374,14 +378,14 @@ impl Ready {
     }
 
     /// Masks `secrets` in a report: a controller's message may repeat values of the object.
-    pub(crate) fn masked(Report { readiness, note, .. }: Report, secrets: &Secrets) -> Self {
+    pub(crate) fn masked(ReadinessReport { readiness, note, .. }: ReadinessReport, secrets: &Secrets) -> Self {
         Self { readiness, note: note.map(|note| secrets.render(&note)), log: None }
     }
 
     /// Does the same for the final report on an object, and adds the log of the container that it blames.
     async fn with_log(
         cluster: &Cluster,
-        mut report: Report,
+        mut report: ReadinessReport,
         secrets: impl Fn() -> Secrets,
         stop: &CancellationToken,
     ) -> Self {
@@ -396,7 +400,7 @@ impl Ready {
 
 /// Result for the chart that a unit needs on one cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Need {
+pub(crate) struct PrerequisiteOutcome {
     pub(crate) cluster: ClusterIx,
     /// Namespace that the chart is for.
     pub(crate) namespace: String,
@@ -419,7 +423,7 @@ pub(crate) struct NeedFailed {
     pub(crate) failure: Failure,
 }
 
-impl Need {
+impl PrerequisiteOutcome {
     /// Returns a result that an earlier owner of the run has recorded.
     pub(crate) fn recorded(plan: &Plan, recorded: &v1::PrerequisiteResult) -> Option<Self> {
         let outcome = match recorded.outcome() {
@@ -446,7 +450,7 @@ impl Need {
 }
 
 /// Results for what a unit needs, one entry per cluster.
-pub(crate) type Needs = Vec<Need>;
+pub(crate) type Needs = Vec<PrerequisiteOutcome>;
 
 /// Carries out attempts, and prepares what they need.
 pub(crate) trait Actions: Send + Sync + 'static {
@@ -459,17 +463,17 @@ pub(crate) trait Actions: Send + Sync + 'static {
     ) -> impl Future<Output = Needs> + Send + 'static;
 
     /// Makes one attempt and waits for its end.
-    fn attempt(self: Arc<Self>, order: Order) -> impl Future<Output = Attempt> + Send + 'static;
+    fn attempt(self: Arc<Self>, order: AttemptRequest) -> impl Future<Output = AttemptResult> + Send + 'static;
 
     /// Reverts what the run has changed on the order's target (L9). The change is unspecified if there was nothing to revert, as
     /// always where nothing is written.
-    fn roll_back(self: Arc<Self>, _: Order) -> impl Future<Output = Attempt> + Send + 'static {
-        ready(Attempt::nothing_to_revert())
+    fn roll_back(self: Arc<Self>, _: AttemptRequest) -> impl Future<Output = AttemptResult> + Send + 'static {
+        ready(AttemptResult::nothing_to_revert())
     }
 
     /// Finds out, without changing anything, whether [`roll_back`](Self::roll_back) would leave the object as it is. That is a failure.
-    fn check_rollback(self: Arc<Self>, _: Order) -> impl Future<Output = Attempt> + Send + 'static {
-        ready(Attempt::nothing_to_revert())
+    fn check_rollback(self: Arc<Self>, _: AttemptRequest) -> impl Future<Output = AttemptResult> + Send + 'static {
+        ready(AttemptResult::nothing_to_revert())
     }
 
     /// Returns when a rollback deals with a unit that the run has changed.
@@ -488,11 +492,11 @@ pub(crate) trait Actions: Send + Sync + 'static {
     }
 
     /// Notes that a unit of an undeploy or a rollback has not succeeded, so that what its object needs stays too.
-    fn not_removed(&self, _: StepIx, _: Target, _: Option<&Kept>) {}
+    fn not_removed(&self, _: StepIx, _: Target, _: Option<&KeepDecision>) {}
 
     /// Waits until what was restored on the order's target is ready.
-    fn await_restored(self: Arc<Self>, _: Order) -> impl Future<Output = Attempt> + Send + 'static {
-        ready(Attempt::nothing_to_revert())
+    fn await_restored(self: Arc<Self>, _: AttemptRequest) -> impl Future<Output = AttemptResult> + Send + 'static {
+        ready(AttemptResult::nothing_to_revert())
     }
 
     /// Looks once more at the objects that were ready, and reports those that are not any more.
@@ -505,7 +509,7 @@ pub(crate) trait Actions: Send + Sync + 'static {
     }
 
     /// Cleans up what a unit that succeeded no longer needs.
-    fn clear_up(self: Arc<Self>, progress: Progress) -> impl Future<Output = Needs> + Send + 'static;
+    fn clear_up(self: Arc<Self>, progress: ProgressReporter) -> impl Future<Output = Needs> + Send + 'static;
 
     /// Reports whether no cluster has a record of an earlier run of the design, so that no left-overs are expected.
     fn is_first_run(&self) -> bool {
@@ -533,8 +537,8 @@ pub(crate) trait Actions: Send + Sync + 'static {
     }
 
     /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to remove.
-    fn before_steps(self: Arc<Self>, _: CancellationToken) -> impl Future<Output = Search> + Send + 'static {
-        ready(Search::default())
+    fn before_steps(self: Arc<Self>, _: CancellationToken) -> impl Future<Output = LeftOverResults> + Send + 'static {
+        ready(LeftOverResults::default())
     }
 
     /// Reports or removes the objects that the plan no longer has, after every step has ended with this verdict.
@@ -542,5 +546,5 @@ pub(crate) trait Actions: Send + Sync + 'static {
         self: Arc<Self>,
         verdict: v1::Verdict,
         stop: CancellationToken,
-    ) -> impl Future<Output = Search> + Send + 'static;
+    ) -> impl Future<Output = LeftOverResults> + Send + 'static;
 }

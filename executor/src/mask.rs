@@ -23,7 +23,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::{dictionary::Dictionary, values::Values};
+use self::{dictionary::Dictionary, values::SecretValues};
 
 pub(crate) const MASK: &str = "[redacted]";
 /// Maximum length of a text from outside, in bytes.
@@ -98,12 +98,12 @@ pub(crate) struct OfDesign {
     manifests: Vec<Bytes>,
     encrypted: Vec<String>,
     planned: OnceLock<Arc<Secrets>>,
-    former: Mutex<Former>,
+    former: Mutex<FormerSecretValues>,
 }
 
 /// Values of Secrets as they were found in clusters.
 #[derive(Default)]
-struct Former {
+struct FormerSecretValues {
     values: BTreeSet<Vec<u8>>,
     /// The encrypted values of earlier revisions.
     encrypted: BTreeSet<String>,
@@ -154,7 +154,7 @@ impl OfDesign {
 
     /// Returns the secret values.
     pub(crate) fn secrets(&self) -> Arc<Secrets> {
-        let Former { values, encrypted, all, .. } = &mut *self.former();
+        let FormerSecretValues { values, encrypted, all, .. } = &mut *self.former();
         if values.is_empty() && encrypted.is_empty() {
             return self.planned().clone();
         }
@@ -172,12 +172,12 @@ impl OfDesign {
     }
 
     fn values_of(secret: &Value) -> Vec<Vec<u8>> {
-        let mut values = Values::default();
+        let mut values = SecretValues::default();
         values.of_secret(secret);
         values.into_inner().into_iter().filter(|value| value.len() >= FOREIGN).collect()
     }
 
-    fn former(&self) -> MutexGuard<'_, Former> {
+    fn former(&self) -> MutexGuard<'_, FormerSecretValues> {
         self.former.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -274,8 +274,8 @@ impl Secrets {
         Self { own: self.own.and(other.own), encrypted, foreign: self.foreign.or(other.foreign) }
     }
 
-    fn gathered(gather: impl FnOnce(&mut Values)) -> Self {
-        let mut values = Values::default();
+    fn gathered(gather: impl FnOnce(&mut SecretValues)) -> Self {
+        let mut values = SecretValues::default();
         gather(&mut values);
         Self { own: Dictionary::new(values.into_inner()), ..Self::default() }
     }
@@ -288,13 +288,13 @@ impl Secrets {
 
     /// Masks secret values in `text` and cuts it to at most `most` bytes.
     pub(crate) fn mask_within(&self, text: &str, most: usize) -> String {
-        let window = &text[..floor(text, most.saturating_mul(2).saturating_add(2 * MARGIN))];
+        let window = &text[..char_boundary_before(text, most.saturating_mul(2).saturating_add(2 * MARGIN))];
         let masked = self.mask(window);
         if window.len() == text.len() {
             return switchyard_service::status::capped(&masked, most);
         }
         // The text continues, so a secret value may begin at the end of the window.
-        let kept = &masked[..floor(&masked, masked.len().saturating_sub(MARGIN).min(most))];
+        let kept = &masked[..char_boundary_before(&masked, masked.len().saturating_sub(MARGIN).min(most))];
         format!("{kept}…")
     }
 
@@ -333,9 +333,9 @@ fn replace<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>, b
     out + &text[at..]
 }
 
-fn places<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>) -> Vec<Place> {
+fn places<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>) -> Vec<SecretSpan> {
     let dictionaries: Vec<_> = dictionaries.filter(|dictionary| !dictionary.is_empty()).collect();
-    let mut places = Vec::<Place>::new();
+    let mut places = Vec::<SecretSpan>::new();
     if dictionaries.is_empty() {
         return places;
     }
@@ -348,7 +348,7 @@ fn places<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>) ->
             let found = dictionaries.iter().map(|dictionary| dictionary.find(&view.bytes, at, span)).max();
             let Some(found) = found.filter(|found| found.length > 0) else { continue };
             let (start, end) = view.range(at, found.length);
-            let place = Place { start, end, is_whole: found.is_whole };
+            let place = SecretSpan { start, end, is_whole: found.is_whole };
             if !places.last_mut().is_some_and(|last| last.absorb(place)) {
                 places.push(place);
             }
@@ -364,14 +364,14 @@ fn mask_in_each_line(secret: &str) -> String {
 
 /// Where a secret value is in a text, in bytes.
 #[derive(Clone, Copy)]
-struct Place {
+struct SecretSpan {
     start: usize,
     end: usize,
     /// False if the text has only the beginning of the value.
     is_whole: bool,
 }
 
-impl Place {
+impl SecretSpan {
     /// Extends the place by another one, if that begins within it or right after it.
     fn absorb(&mut self, other: Self) -> bool {
         let is_within = (self.start..=self.end).contains(&other.start);
@@ -383,18 +383,18 @@ impl Place {
 }
 
 /// Returns the last character boundary at or before `at`.
-fn floor(text: &str, at: usize) -> usize {
+fn char_boundary_before(text: &str, at: usize) -> usize {
     (0..=at.min(text.len())).rev().find(|&at| text.is_char_boundary(at)).unwrap_or_default()
 }
 
 /// Returns the ranges to mask, in order. Places that overlap share one. What only begins like a secret value is masked to the end of
 /// its word, since it may be an earlier token of the same issuer.
-fn merged(text: &str, mut places: Vec<Place>) -> Vec<Range<usize>> {
+fn merged(text: &str, mut places: Vec<SecretSpan>) -> Vec<Range<usize>> {
     places.sort_unstable_by_key(|place| place.start);
     let mut ranges = Vec::new();
     let mut places = places.into_iter().peekable();
     while let Some(mut place) = places.next() {
-        place.start = floor(text, place.start);
+        place.start = char_boundary_before(text, place.start);
         loop {
             while places.next_if(|next| place.absorb(*next)).is_some() {}
             let end = text.ceil_char_boundary(place.end);

@@ -22,14 +22,14 @@ use switchyard_proto::{references, v1};
 
 pub(crate) use self::{
     hook::Hook,
-    of_cluster::Version,
+    of_cluster::DeployedVersion,
     order::Node,
     source::Sources,
     step::{Step, Variants, Work},
 };
 use self::{
     relations::{Name, Relations},
-    target::{AdapterIx, Adapters, ClusterIx, Clusters, StepIx, Steps, Target},
+    target::{AdapterIx, ClusterIx, Clusters, PerAdapter, StepIx, Steps, Target},
 };
 
 /// A verified plan.
@@ -51,12 +51,12 @@ pub(crate) struct Plan {
     pub(crate) clusters: Clusters<String>,
     /// Whether each cluster has a design of its own, which lacks the steps that do not act on it.
     pub(crate) clusters_differ: bool,
-    pub(crate) versions: Clusters<Version>,
+    pub(crate) versions: Clusters<DeployedVersion>,
     pub(crate) sources: Sources,
     /// Whether a step names a chart of the registry, also if the run installs none.
     pub(crate) names_charts: bool,
     /// Addresses of the adapters.
-    pub(crate) adapters: Adapters<String>,
+    pub(crate) adapters: PerAdapter<String>,
     pub(crate) options: Options,
     pub(crate) steps: Steps<Step>,
     /// Trace context of the Plan call; empty if the call was not traced.
@@ -65,7 +65,7 @@ pub(crate) struct Plan {
 
 /// Mode of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum RunMode {
     /// Steps that depend on an unsuccessful one are withheld.
     Execute,
     /// Nothing is withheld (D20).
@@ -73,7 +73,7 @@ pub(crate) enum Mode {
 }
 
 /// Tokens for the state in which objects must be when a run starts, by step and cluster (L7).
-pub(crate) type Expected = BTreeMap<(StepIx, ClusterIx), String>;
+pub(crate) type ExpectedTokens = BTreeMap<(StepIx, ClusterIx), String>;
 
 /// Options of a run.
 #[derive(Clone, Debug)]
@@ -120,7 +120,7 @@ pub(crate) struct Options {
 
 /// A component that an adapter carries out.
 #[derive(Clone, Debug)]
-pub(crate) struct Adapter {
+pub(crate) struct AdapterWork {
     pub(crate) host: String,
     pub(crate) port: u16,
     pub(crate) protocol: v1::AdapterProtocol,
@@ -130,17 +130,17 @@ pub(crate) struct Adapter {
     pub(crate) clusters: Vec<ClusterIx>,
     pub(crate) address: AdapterIx,
     /// The Kubernetes object that the component describes, if any. It can be read and rehearsed.
-    pub(crate) object: Option<Direct>,
+    pub(crate) object: Option<DirectObject>,
 }
 
 /// An object that the executor applies itself.
 #[derive(Clone, Debug)]
-pub(crate) struct Direct {
+pub(crate) struct DirectObject {
     /// In ascending order, without repeats.
     pub(crate) clusters: Vec<ClusterIx>,
     /// The object as JSON, byte for byte as in the plan unless it has placeholders for a controller.
     pub(crate) manifest: Bytes,
-    pub(crate) head: Head,
+    pub(crate) head: ManifestHead,
     /// Its position among the variants of its step.
     pub(crate) variant: u16,
     /// Ids of the components that it declares to depend on, if its step has those of other clusters too.
@@ -166,14 +166,14 @@ pub(crate) struct Reference {
 /// Identifying fields of an object.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Head {
+pub(crate) struct ManifestHead {
     pub(crate) api_version: String,
     pub(crate) kind: String,
-    pub(crate) metadata: Metadata,
+    pub(crate) metadata: ManifestMetadata,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Metadata {
+pub(crate) struct ManifestMetadata {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) namespace: Option<String>,
@@ -181,28 +181,28 @@ pub(crate) struct Metadata {
 
 /// The part of a CustomResourceDefinition that names the kind it defines.
 #[derive(Deserialize)]
-struct Definition {
-    spec: DefinitionSpec,
+struct CrdManifest {
+    spec: CrdManifestSpec,
 }
 
 #[derive(Deserialize)]
-struct DefinitionSpec {
+struct CrdManifestSpec {
     group: String,
-    names: DefinitionNames,
+    names: CrdManifestNames,
 }
 
 #[derive(Deserialize)]
-struct DefinitionNames {
+struct CrdManifestNames {
     kind: String,
 }
 
-impl Head {
+impl ManifestHead {
     pub(crate) fn group(&self) -> &str {
         kind::group(&self.api_version)
     }
 
-    pub(crate) fn is_definition(&self) -> bool {
-        kind::is_definition(&self.api_version, &self.kind)
+    pub(crate) fn is_crd(&self) -> bool {
+        kind::is_crd(&self.api_version, &self.kind)
     }
 
     pub(crate) fn is_secret(&self) -> bool {
@@ -214,9 +214,9 @@ impl Head {
     }
 }
 
-impl Direct {
+impl DirectObject {
     /// Returns an object that is not linked to other steps yet.
-    pub(crate) fn new(clusters: Vec<ClusterIx>, manifest: Bytes, head: Head) -> Self {
+    pub(crate) fn new(clusters: Vec<ClusterIx>, manifest: Bytes, head: ManifestHead) -> Self {
         Self {
             clusters,
             manifest,
@@ -248,11 +248,11 @@ impl Direct {
 
     /// Returns the group and kind that the object defines.
     fn defines(&self) -> Option<(String, String)> {
-        if !self.head.is_definition() {
+        if !self.head.is_crd() {
             return None;
         }
-        let definition: Definition = serde_json::from_slice(&self.manifest).ok()?;
-        Some((definition.spec.group, definition.spec.names.kind))
+        let crd: CrdManifest = serde_json::from_slice(&self.manifest).ok()?;
+        Some((crd.spec.group, crd.spec.names.kind))
     }
 }
 
@@ -280,7 +280,7 @@ impl Plan {
     /// Returns the targets of a step. A dry run calls no adapter and asks the clusters instead.
     pub(crate) fn targets(&self, step: &Step) -> Vec<Target> {
         match step.first() {
-            Work::Adapter(adapter) if self.mode() == Mode::Execute => vec![Target::Adapter(adapter.address)],
+            Work::Adapter(adapter) if self.mode() == RunMode::Execute => vec![Target::Adapter(adapter.address)],
             _ => step.clusters().iter().copied().map(Target::Cluster).collect(),
         }
     }
@@ -302,28 +302,28 @@ impl Plan {
     }
 
     /// Returns the namespace that an object is in if its kind is namespaced.
-    pub(crate) fn namespace_of<'a>(&'a self, object: &'a Direct) -> &'a str {
+    pub(crate) fn namespace_of<'a>(&'a self, object: &'a DirectObject) -> &'a str {
         object.head.metadata.namespace.as_deref().unwrap_or(&self.options.default_namespace)
     }
 
-    pub(crate) fn relations(&self, object: &Direct) -> Relations {
+    pub(crate) fn relations(&self, object: &DirectObject) -> Relations {
         let of =
             |manifest| Relations::of(&object.head.api_version, &object.head.kind, self.namespace_of(object), &manifest);
         object.with_relations().map(of).unwrap_or_default()
     }
 
     /// Returns the name by which other objects refer to this one, if they can.
-    pub(crate) fn name_of(&self, object: &Direct) -> Option<Name> {
+    pub(crate) fn name_of(&self, object: &DirectObject) -> Option<Name> {
         Name::of(&object.head.api_version, &object.head.kind, self.namespace_of(object), &object.head.metadata.name)
     }
 
-    pub(crate) fn to_remove<'a>(&'a self, object: &'a Direct) -> removal::Object<'a> {
-        let Head { api_version, kind, metadata } = &object.head;
-        removal::Object { api_version, kind, namespace: self.namespace_of(object), name: &metadata.name }
+    pub(crate) fn to_remove<'a>(&'a self, object: &'a DirectObject) -> removal::RemovalTarget<'a> {
+        let ManifestHead { api_version, kind, metadata } = &object.head;
+        removal::RemovalTarget { api_version, kind, namespace: self.namespace_of(object), name: &metadata.name }
     }
 
-    pub(crate) fn mode(&self) -> Mode {
-        if self.dry_run { Mode::DryRun } else { Mode::Execute }
+    pub(crate) fn mode(&self) -> RunMode {
+        if self.dry_run { RunMode::DryRun } else { RunMode::Execute }
     }
 
     /// Returns the clusters that a unit acts on: its own, or those of its adapter.
@@ -343,12 +343,12 @@ impl Plan {
     /// Reports whether the run stops once a component has failed (L9). Undeploys cannot be rolled back, so that option has
     /// no effect on them.
     pub(crate) fn stops_on_failure(&self) -> bool {
-        self.mode() == Mode::Execute && (self.options.on_failure == v1::OnFailure::Stop || self.rolls_back())
+        self.mode() == RunMode::Execute && (self.options.on_failure == v1::OnFailure::Stop || self.rolls_back())
     }
 
     /// Reports whether the run reverts what it has changed once a component has failed (L9).
     pub(crate) fn rolls_back(&self) -> bool {
-        self.deploys() && self.mode() == Mode::Execute && self.options.on_failure == v1::OnFailure::RollBack
+        self.deploys() && self.mode() == RunMode::Execute && self.options.on_failure == v1::OnFailure::RollBack
     }
 
     /// Reports whether the run is rolled back if it is stopped in this way before it has reached its goal. A cluster whose lock is
@@ -364,7 +364,7 @@ impl Plan {
     }
 
     /// Returns the objects of all clusters, without hooks.
-    pub(crate) fn objects(&self) -> impl Iterator<Item = &Direct> {
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &DirectObject> {
         self.works().filter_map(Work::object)
     }
 
@@ -432,5 +432,5 @@ impl Plan {
 
 /// Returns the key that identifies a design: its id, or else its name or the plan's id, since drafts may have no id.
 pub(crate) fn design_key<'a>(design: &'a v1::DesignRef, plan_id: &'a str) -> &'a str {
-    [&design.id, &design.name].into_iter().find(|it| !it.is_empty()).map_or(plan_id, String::as_str)
+    [&design.id, &design.name].into_iter().find(|key| !key.is_empty()).map_or(plan_id, String::as_str)
 }

@@ -1,4 +1,4 @@
-//! What a rollout does next. Pure: a person's [`Order`] or a task's [`Report`] goes in with the time, and entries of its log come out.
+//! What a rollout does next. Pure: a person's [`RolloutCommand`] or a task's [`TaskReport`] goes in with the time, and entries of its log come out.
 //!
 //! The [`state`] is the sum of these entries, so any executor can go on from the log. The state also says what there is to do: the
 //! state of a cluster names the [`Purpose`] of its task.
@@ -20,8 +20,8 @@ mod verdict;
 pub(crate) mod version;
 
 pub(crate) use self::{
-    orders::Order,
+    orders::RolloutCommand,
     purpose::Purpose,
-    reports::Report,
-    state::{Entry, Machine},
+    reports::TaskReport,
+    state::{Machine, RolloutLogEntry},
 };

@@ -67,7 +67,7 @@ pub(crate) enum Error {
 
 /// The right to append to a run.
 #[derive(Clone, Debug)]
-pub(crate) struct Claim {
+pub(crate) struct RunClaim {
     pub(crate) run_id: String,
     pub(crate) epoch: u32,
     number: i64,
@@ -83,11 +83,11 @@ pub(crate) struct NewRun {
     pub(crate) contexts: BTreeSet<String>,
     /// The header that GetRun returns.
     pub(crate) header: v1::PlanHeader,
-    pub(crate) plan: Plan,
+    pub(crate) plan: EncodedPlan,
     /// Erased when the run ends.
     pub(crate) secrets: Bytes,
     /// The task of a rollout that it is for, and the checkpoints that it begins with.
-    pub(crate) parent: Option<(tasks::Task, Vec<Bytes>)>,
+    pub(crate) parent: Option<(tasks::StoredTask, Vec<Bytes>)>,
 }
 
 /// The runs that a caller may see: its own, and those whose contexts are recorded and all among `contexts`.
@@ -97,7 +97,7 @@ pub(crate) struct Visible {
 }
 
 /// An encoded plan.
-pub(crate) struct Plan {
+pub(crate) struct EncodedPlan {
     /// What belongs to this run alone.
     pub(crate) head: Bytes,
     /// Stored once for all runs with equal steps and the same key.
@@ -105,7 +105,7 @@ pub(crate) struct Plan {
 }
 
 /// What is committed together.
-pub(crate) struct Batch {
+pub(crate) struct CommitBatch {
     /// Sequence number of the first of `events`.
     pub(crate) first_sequence: u64,
     pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
@@ -113,11 +113,11 @@ pub(crate) struct Batch {
     pub(crate) first_checkpoint: u64,
     /// Erased when the run ends, or its rollout.
     pub(crate) checkpoints: Vec<Bytes>,
-    pub(crate) end: Option<End>,
+    pub(crate) end: Option<RunResult>,
 }
 
 /// How a run ended.
-pub(crate) struct End {
+pub(crate) struct RunResult {
     pub(crate) verdict: v1::Verdict,
     /// The summary that GetRun returns.
     pub(crate) summary: Option<v1::RunSummary>,
@@ -125,14 +125,14 @@ pub(crate) struct End {
 
 /// A run that had no owner, or one whose claim had expired.
 pub(crate) struct Claimed {
-    pub(crate) claim: Claim,
+    pub(crate) claim: RunClaim,
     /// The reason, if it has been cancelled.
     pub(crate) cancel: Option<String>,
 }
 
 /// What became of the earlier owners of a run. Those that gave it up are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Owners {
+pub(crate) struct FormerOwnerCounts {
     /// Executors that were lost while they had the run.
     pub(crate) lost: u32,
     /// Takeovers that could not continue it.
@@ -140,7 +140,7 @@ pub(crate) struct Owners {
 }
 
 /// A run in progress.
-pub(crate) struct Open {
+pub(crate) struct OpenRun {
     pub(crate) run_id: String,
     pub(crate) last_sequence: u64,
     /// Whether it is released, or its claim has expired.
@@ -150,7 +150,7 @@ pub(crate) struct Open {
 }
 
 /// Some events of a run, and its state at the same moment.
-pub(crate) struct Events {
+pub(crate) struct EventPage {
     /// About 1 MiB at most, and at least one if there is one.
     pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
     /// Present once the run has ended.
@@ -158,7 +158,7 @@ pub(crate) struct Events {
 }
 
 /// What the owners of a run have stored.
-pub(crate) struct Progress {
+pub(crate) struct StoredProgress {
     pub(crate) secrets: Bytes,
     pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
     pub(crate) checkpoints: Vec<Bytes>,

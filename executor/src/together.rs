@@ -22,26 +22,26 @@ const POLLS: u32 = 128;
 
 /// A set of futures, and the stream of their results. It ends when no future and no [`Spawner`] is left.
 pub(crate) struct Together<T> {
-    shared: Arc<Shared<T>>,
-    entries: Vec<Entry<T>>,
+    shared: Arc<SharedPollQueue<T>>,
+    entries: Vec<FutureSlot<T>>,
     /// Indices of the entries without a future.
     free: Vec<usize>,
     /// Number of polls since the task last yielded.
     polls: u32,
 }
 
-struct Entry<T> {
+struct FutureSlot<T> {
     future: Option<BoxFuture<'static, T>>,
     one: Arc<One<T>>,
     waker: Waker,
 }
 
 /// Adds futures from anywhere, including from the futures themselves.
-pub(crate) struct Spawner<T>(Arc<Shared<T>>);
+pub(crate) struct Spawner<T>(Arc<SharedPollQueue<T>>);
 
-struct Shared<T>(Mutex<State<T>>);
+struct SharedPollQueue<T>(Mutex<PollQueue<T>>);
 
-struct State<T> {
+struct PollQueue<T> {
     next: VecDeque<Next<T>>,
     /// Whether the task is running and will read `next` before it sleeps, so it need not be woken.
     attended: bool,
@@ -56,15 +56,15 @@ enum Next<T> {
 
 /// The waker of one future.
 struct One<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<SharedPollQueue<T>>,
     index: usize,
     is_woken: AtomicBool,
 }
 
 impl<T: Send + 'static> Together<T> {
     pub(crate) fn new() -> Self {
-        let state = State { next: VecDeque::new(), attended: false, task: None, spawners: 0 };
-        Self { shared: Arc::new(Shared(Mutex::new(state))), entries: Vec::new(), free: Vec::new(), polls: 0 }
+        let state = PollQueue { next: VecDeque::new(), attended: false, task: None, spawners: 0 };
+        Self { shared: Arc::new(SharedPollQueue(Mutex::new(state))), entries: Vec::new(), free: Vec::new(), polls: 0 }
     }
 
     /// Adds a future. It is first polled when the stream is polled next.
@@ -85,7 +85,7 @@ impl<T: Send + 'static> Together<T> {
         }
         let index = self.entries.len();
         let one = Arc::new(One { shared: self.shared.clone(), index, is_woken: AtomicBool::new(false) });
-        self.entries.push(Entry { future: Some(future), waker: Waker::from(one.clone()), one });
+        self.entries.push(FutureSlot { future: Some(future), waker: Waker::from(one.clone()), one });
         index
     }
 
@@ -176,13 +176,13 @@ impl<T: Send + 'static> Wake for One<T> {
     }
 }
 
-impl<T> Shared<T> {
-    fn state(&self) -> MutexGuard<'_, State<T>> {
+impl<T> SharedPollQueue<T> {
+    fn state(&self) -> MutexGuard<'_, PollQueue<T>> {
         self.0.lock().expect("nothing panics while it holds the lock")
     }
 
     /// Changes the state and wakes the task if it sleeps.
-    fn change(&self, change: impl FnOnce(&mut State<T>)) {
+    fn change(&self, change: impl FnOnce(&mut PollQueue<T>)) {
         let mut state = self.state();
         change(&mut state);
         let task = if state.attended { None } else { state.task.take() };
@@ -228,10 +228,10 @@ mod tests {
         let scheduled = Arc::<Scheduled>::default();
         let mut together = Together::new();
         let (ask, asked) = oneshot::channel();
-        let (answer, answered) = oneshot::channel();
-        together.push(async { answer.send(asked.await.is_ok()).ok().map(|()| "answered") }.boxed());
+        let (respond, responded) = oneshot::channel();
+        together.push(async { respond.send(asked.await.is_ok()).ok().map(|()| "answered") }.boxed());
         together.push(async { ask.send(()).ok().map(|()| "asked") }.boxed());
-        together.push(async { answered.await.ok().and(Some("heard")) }.boxed());
+        together.push(async { responded.await.ok().and(Some("heard")) }.boxed());
         let ends: Vec<_> = std::iter::from_fn(|| match poll(&mut together, &scheduled) {
             Poll::Ready(end) => end,
             Poll::Pending => None,

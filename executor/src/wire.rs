@@ -2,12 +2,12 @@
 //!
 //! There is one type per shape, which takes a missing field for empty, as API servers leave out empty fields. A shape has a second
 //! type only if it is read without copying ([`borrowed`]), or if an empty field would be dangerous, because something is removed
-//! by it or taken for gone ([`Identity`], [`Definition`](definition::Definition), [`Confirmation`]).
+//! by it or taken for gone ([`IdentityMetadata`], [`Definition`](crd::Definition), [`Confirmation`]).
 //!
 //! Manifests of a plan are no answers of an API server. The modules that need parts of them read these themselves.
 
 pub(crate) mod borrowed;
-pub(crate) mod definition;
+pub(crate) mod crd;
 pub(crate) mod discovery;
 mod status;
 
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
 
-pub(crate) use self::status::{Confirmation, Details, Status};
+pub(crate) use self::status::{ApiStatus, Confirmation, Details};
 use crate::mask::Unmasked;
 
 /// Metadata of an object (`ObjectMeta`).
@@ -130,15 +130,15 @@ pub(crate) struct ListMetadata {
 
 /// An item of a list, or of a watch, of which only the identity is read.
 #[derive(Clone, Deserialize)]
-pub(crate) struct Item {
-    pub(crate) metadata: Identity,
+pub(crate) struct IdentityItem {
+    pub(crate) metadata: IdentityMetadata,
 }
 
 /// The part of [`Metadata`] that identifies an object. It is read of every item of long lists, so it holds no maps and lists.
 /// The name is required: objects are removed by it, and without a name the path of an object is that of all objects.
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Identity {
+pub(crate) struct IdentityMetadata {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) namespace: String,

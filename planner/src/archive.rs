@@ -89,7 +89,7 @@ pub fn unpack(bytes: &[u8], max_bytes: usize) -> Result<Option<Vec<Entry>>, Erro
     if format(bytes).is_none() {
         return Ok(None);
     }
-    let found = Reader { max_bytes, decompressed: 0, kept: 0, entries: 0 }.archive(bytes, 1, false)?;
+    let found = ArchiveReader { max_bytes, decompressed: 0, kept: 0, entries: 0 }.archive(bytes, 1, false)?;
     if found.is_empty() {
         return Err(Error::Empty);
     }
@@ -111,23 +111,23 @@ fn has_extension(name: &str, extensions: &[&str]) -> bool {
 }
 
 #[derive(PartialEq)]
-enum Format {
+enum ArchiveFormat {
     Tar,
     Gzip,
     Unsupported(&'static str),
 }
 
-fn format(bytes: &[u8]) -> Option<Format> {
+fn format(bytes: &[u8]) -> Option<ArchiveFormat> {
     let magic = bytes.get(257..).unwrap_or_default();
     match bytes {
-        [0x1f, 0x8b, ..] => Some(Format::Gzip),
-        [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..] => Some(Format::Unsupported("zip")),
-        [0xfd, b'7', b'z', b'X', b'Z', ..] => Some(Format::Unsupported("xz")),
-        [0x28, 0xb5, 0x2f, 0xfd, ..] => Some(Format::Unsupported("zstd")),
-        [b'B', b'Z', b'h', _, b'1', b'A', b'Y', b'&', ..] => Some(Format::Unsupported("bzip2")),
+        [0x1f, 0x8b, ..] => Some(ArchiveFormat::Gzip),
+        [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..] => Some(ArchiveFormat::Unsupported("zip")),
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => Some(ArchiveFormat::Unsupported("xz")),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => Some(ArchiveFormat::Unsupported("zstd")),
+        [b'B', b'Z', b'h', _, b'1', b'A', b'Y', b'&', ..] => Some(ArchiveFormat::Unsupported("bzip2")),
         // A tar file without entries consists of zeros.
         _ if magic.starts_with(b"ustar\0") || magic.starts_with(b"ustar  \0") || bytes.starts_with(&[0; BLOCK]) => {
-            Some(Format::Tar)
+            Some(ArchiveFormat::Tar)
         }
         _ => None,
     }
@@ -136,30 +136,30 @@ fn format(bytes: &[u8]) -> Option<Format> {
 /// The entries of one tar file by name, without folders. Links and special files have no content.
 type Files<'a> = BTreeMap<String, Option<&'a [u8]>>;
 /// The files to return, by name.
-type Found = BTreeMap<String, Vec<u8>>;
+type ExtractedFiles = BTreeMap<String, Vec<u8>>;
 
 /// Counts what an archive and all archives in it have used of the limits.
-struct Reader {
+struct ArchiveReader {
     max_bytes: usize,
     decompressed: usize,
     kept: usize,
     entries: usize,
 }
 
-impl Reader {
+impl ArchiveReader {
     /// Reads an archive. Anything else is a single file without a name.
-    fn archive(&mut self, bytes: &[u8], depth: usize, is_layer: bool) -> Result<Found, Error> {
-        let compressed = format(bytes) == Some(Format::Gzip);
+    fn archive(&mut self, bytes: &[u8], depth: usize, is_layer: bool) -> Result<ExtractedFiles, Error> {
+        let compressed = format(bytes) == Some(ArchiveFormat::Gzip);
         let plain = if compressed { &self.decompress(bytes)?[..] } else { bytes };
         match format(plain) {
             None => {
                 self.keep(plain.len())?;
-                Ok(Found::from([(String::new(), plain.to_vec())]))
+                Ok(ExtractedFiles::from([(String::new(), plain.to_vec())]))
             }
-            Some(Format::Unsupported(name)) => Err(Error::Format(name)),
+            Some(ArchiveFormat::Unsupported(name)) => Err(Error::Format(name)),
             Some(_) if depth > MAX_DEPTH => Err(Error::TooDeep),
-            Some(Format::Gzip) => self.archive(plain, depth + 1, is_layer),
-            Some(Format::Tar) => {
+            Some(ArchiveFormat::Gzip) => self.archive(plain, depth + 1, is_layer),
+            Some(ArchiveFormat::Tar) => {
                 let files = self.list(plain, compressed)?;
                 match image::layers(&files)? {
                     Some(layers) => self.layers(&layers, depth),
@@ -219,8 +219,8 @@ impl Reader {
     }
 
     /// Reads the layers of an image. A file of a later layer replaces that of an earlier one.
-    fn layers(&mut self, layers: &[image::Layer<'_>], depth: usize) -> Result<Found, Error> {
-        let mut found = Found::new();
+    fn layers(&mut self, layers: &[image::Layer<'_>], depth: usize) -> Result<ExtractedFiles, Error> {
+        let mut found = ExtractedFiles::new();
         for layer in layers {
             for (name, content) in self.archive(layer.content, depth + 1, true)? {
                 if !name.is_empty() {
@@ -236,7 +236,7 @@ impl Reader {
     }
 
     /// Chooses the files to read.
-    fn select(&mut self, files: &Files<'_>, depth: usize, is_layer: bool) -> Result<Found, Error> {
+    fn select(&mut self, files: &Files<'_>, depth: usize, is_layer: bool) -> Result<ExtractedFiles, Error> {
         if files.keys().any(|name| base_name(name) == "Chart.yaml") {
             return Err(Error::HelmChart);
         }
@@ -246,7 +246,7 @@ impl Reader {
         let files: Vec<_> = files.iter().filter(|(name, _)| !is_description(name)).collect();
         // Meshery names the file after the design, so it may start with a dot or lack an extension.
         let is_design = is_layer && files.len() == 1;
-        let mut found = Found::new();
+        let mut found = ExtractedFiles::new();
         for (name, content) in files {
             let hidden = name.split('/').any(|part| part.starts_with('.') && part != "..");
             if !is_design && (hidden || !(is_document_name(name) || is_archive_name(name))) {

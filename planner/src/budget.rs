@@ -54,7 +54,7 @@ pub struct Budget {
 
 /// What a budget had spent at some time.
 #[derive(Clone, Copy)]
-pub(crate) struct Mark {
+pub(crate) struct BudgetCheckpoint {
     taken: u64,
     expanded: u64,
 }
@@ -138,12 +138,12 @@ impl Budget {
     }
 
     /// Returns the present state, for [`Self::rewind`].
-    pub(crate) fn mark(&self) -> Mark {
-        Mark { taken: self.taken(), expanded: self.expanded.load(Relaxed) }
+    pub(crate) fn checkpoint(&self) -> BudgetCheckpoint {
+        BudgetCheckpoint { taken: self.taken(), expanded: self.expanded.load(Relaxed) }
     }
 
     /// Returns to an earlier state, because a document is dropped and read again.
-    pub(crate) fn rewind(&self, Mark { taken, expanded }: Mark) {
+    pub(crate) fn rewind(&self, BudgetCheckpoint { taken, expanded }: BudgetCheckpoint) {
         self.back_to(taken);
         self.expanded.fetch_min(expanded, Relaxed);
     }

@@ -30,7 +30,7 @@ use crate::plan::{
     self, Extras, Object, Operation, Payload, Placement, Plan, Request, Selection, SetAside, Source, Step, Warning,
 };
 use crate::problem::{Problem, quoted, shortened};
-use crate::registry::{Chart, Form, Layers, Protocol, Values};
+use crate::registry::{Chart, Form, Layers, ModelValues, Protocol};
 use crate::route::Route;
 
 /// A mistake in a request outside its design.
@@ -60,7 +60,7 @@ pub enum Unfit {
 
 /// A request in the planner's own types.
 pub struct Intake {
-    design: Design,
+    design: DesignInput,
     instance: String,
     name: String,
     strict: bool,
@@ -84,12 +84,12 @@ pub struct Intake {
     /// The request's registry entries, not yet checked.
     pub registry: Option<Form>,
     /// Values of the charts of those entries.
-    values_of_request: Values,
+    values_of_request: ModelValues,
     /// Values of the steps' charts by the model and version that their components name, once the request is planned.
-    values_of_steps: Values,
+    values_of_steps: ModelValues,
 }
 
-enum Design {
+enum DesignInput {
     Text(String),
     Tree(Node<'static>, Vec<Doubt>),
     Files(Vec<v1::File>),
@@ -178,7 +178,7 @@ impl Intake {
                     return Err(Unfit::TooLarge { bytes, limit: limits.bytes });
                 }
                 self::files(&files, &name, &mut mistakes);
-                Some(Design::Files(files))
+                Some(DesignInput::Files(files))
             }
             Some(v1::design::Source::FilesByCluster(_)) => {
                 let why = "these files are planned for each cluster; use the service, or the embedded planner";
@@ -192,10 +192,10 @@ impl Intake {
             Some(v1::design::Source::Document(text)) if text.len() > limits.bytes => {
                 return Err(Unfit::TooLarge { bytes: text.len(), limit: limits.bytes });
             }
-            Some(v1::design::Source::Document(text)) => Some(Design::Text(text)),
+            Some(v1::design::Source::Document(text)) => Some(DesignInput::Text(text)),
             Some(v1::design::Source::Structured(structured)) => {
                 let (node, doubts) = structured::tree(structured, &limits).map_err(Unfit::Design)?;
-                Some(Design::Tree(node, doubts))
+                Some(DesignInput::Tree(node, doubts))
             }
         };
         match design {
@@ -217,7 +217,7 @@ impl Intake {
                 limits,
                 registry,
                 values_of_request: values.unwrap_or_default(),
-                values_of_steps: Values::default(),
+                values_of_steps: ModelValues::default(),
                 encoded,
             }),
             _ => Err(Unfit::Mistakes(mistakes.0)),
@@ -231,7 +231,7 @@ impl Intake {
     /// As [`plan::plan_within`].
     pub fn plan(&mut self, registries: Layers<'_>, budget: &Budget) -> Result<Plan, plan::Refusal> {
         let mut files = None;
-        if let Design::Files(given) = &mut self.design {
+        if let DesignInput::Files(given) = &mut self.design {
             let joined = files.insert(Joined::with_capacity(given.iter().map(|file| file.content.len() + 1).sum()));
             for v1::File { name, content, keep, rendered, helm_release } in std::mem::take(given) {
                 joined.handling = Handling { keeps: keep, is_rendered: rendered, is_of_helm_release: helm_release };
@@ -265,9 +265,9 @@ impl Intake {
     /// those. Takes the structured design out, so it can be called only once.
     pub fn request(&mut self) -> Request<'_> {
         let source = match &mut self.design {
-            Design::Text(text) => Source::Text(text),
-            Design::Files(_) => Source::Text(""),
-            Design::Tree(node, doubts) => {
+            DesignInput::Text(text) => Source::Text(text),
+            DesignInput::Files(_) => Source::Text(""),
+            DesignInput::Tree(node, doubts) => {
                 let empty = Node::new(node.at, crate::document::Value::Null);
                 Source::Tree(std::mem::replace(node, empty), std::mem::take(doubts))
             }
@@ -575,7 +575,7 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
     options
 }
 
-fn step(step: Step, clusters: &[String], values: &Values) -> v1::PlanStep {
+fn step(step: Step, clusters: &[String], values: &ModelValues) -> v1::PlanStep {
     let Step {
         id,
         name,

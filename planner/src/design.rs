@@ -21,8 +21,8 @@ use std::iter::Enumerate;
 use std::vec;
 
 pub use self::fields::{Field, Keys, Location};
-use self::typos::Format;
-pub(crate) use self::typos::{Harm, Typo};
+use self::typos::ComponentFormat;
+pub(crate) use self::typos::{Typo, TypoImpact};
 
 use crate::budget::Budget;
 use crate::document::{At, Entry, Limits, Map, Node, Path, Text, Value};
@@ -173,14 +173,16 @@ impl<'t> Components<'t> {
         };
         match listed {
             Unread::Current(nodes) => nodes.find_map(|(index, node)| {
-                check(node.as_map(), Format::Current);
+                check(node.as_map(), ComponentFormat::Current);
                 current::component(node, index, context, problems)
             }),
             Unread::Legacy(services) => services.find_map(|service| {
-                check(service.node.as_map(), Format::Legacy);
+                check(service.node.as_map(), ComponentFormat::Legacy);
                 legacy::component(service, context, problems)
             }),
-            Unread::Manifests(objects) => objects.next().inspect(|it| check(Some(&it.configuration), Format::Manifest)),
+            Unread::Manifests(objects) => {
+                objects.next().inspect(|component| check(Some(&component.configuration), ComponentFormat::Manifest))
+            }
         }
     }
 
@@ -303,7 +305,7 @@ pub fn read<'t>(
         (None, Some(_)) => false,
         (None, None) if stated => true,
         (None, None) => {
-            problems.push(match typos.into_iter().find(|typo| typo.harm == Harm::Empties) {
+            problems.push(match typos.into_iter().find(|typo| typo.impact == TypoImpact::Empties) {
                 Some(Typo { field, at, message, .. }) => Problem::new(Kind::NotADesign, field, at, message),
                 None => not_a_design(&root),
             });

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use switchyard_proto::v1;
 use wildmatch::WildMatchPattern;
 
-use self::change::{Change, Changes};
+use self::change::{Changes, OverrideChange};
 #[doc(hidden)]
 pub use self::image::parse_image;
 use self::selector::Selector;
@@ -31,7 +31,7 @@ type Pattern = WildMatchPattern<'*', '\0'>;
 
 pub struct Fleet {
     pub(crate) file: Arc<FleetFile>,
-    entries: Vec<Entry>,
+    entries: Vec<ClusterEntry>,
     /// Positions in `entries`. No earlier pattern matches one of these names.
     by_name: HashMap<String, usize>,
     patterns: Vec<(Pattern, usize)>,
@@ -40,11 +40,11 @@ pub struct Fleet {
     on_failure: v1::OnStageFailure,
     prometheus: Option<v1::Prometheus>,
     /// What is valid, and most likely not meant.
-    doubts: Vec<Problem>,
+    warnings: Vec<Problem>,
 }
 
 /// An item of `clusters`.
-struct Entry {
+struct ClusterEntry {
     name: String,
     at: At,
     labels: HashMap<String, String>,
@@ -54,7 +54,7 @@ struct Entry {
 }
 
 struct Override {
-    changes: Vec<Change>,
+    changes: Vec<OverrideChange>,
     values: Vec<(String, At)>,
 }
 
@@ -69,7 +69,7 @@ pub struct Invalid {
 #[derive(Default)]
 pub(crate) struct Common {
     files: Vec<Arc<FleetFile>>,
-    changes: Vec<Change>,
+    changes: Vec<OverrideChange>,
 }
 
 /// The patches and images for some clusters.
@@ -87,7 +87,7 @@ fn problem(field: impl Into<String>, at: At, message: impl Into<String>) -> Prob
 impl Fleet {
     /// Returns the names and patterns as they are written. Each can stand for its clusters.
     pub fn names(&self) -> Vec<String> {
-        self.entries.iter().map(|it| it.name.clone()).collect()
+        self.entries.iter().map(|entry| entry.name.clone()).collect()
     }
 
     /// Returns those of `contexts` that are in the fleet, in its order. An entry that has none is most likely misspelled.
@@ -95,15 +95,15 @@ impl Fleet {
         let mut members = vec![Vec::new(); self.entries.len()];
         contexts
             .iter()
-            .filter_map(|it| Some((self.position(it)?, it)))
-            .for_each(|(ix, it)| members[ix].push(it.clone()));
+            .filter_map(|context| Some((self.position(context)?, context)))
+            .for_each(|(ix, context)| members[ix].push(context.clone()));
         let unused = self.entries.iter().enumerate().filter(|(ix, _)| members[*ix].is_empty());
         let advice = "correct it, or choose a part of the fleet with --context";
-        self.check(unused.map(|(ix, it)| {
+        self.check(unused.map(|(ix, entry)| {
             problem(
                 format!("clusters[{ix}].name"),
-                it.at,
-                format!("{} matches no context that you can use; {advice}", quoted(&it.name)),
+                entry.at,
+                format!("{} matches no context that you can use; {advice}", quoted(&entry.name)),
             )
         }))?;
         members.iter_mut().for_each(|all| all.sort_by(|one, other| natural(one).cmp(natural(other))));
@@ -112,9 +112,13 @@ impl Fleet {
 
     /// Groups clusters by their overrides, in their own order. `values_applied` states that the caller takes care of values.
     pub fn groups(&self, clusters: &[String], values_applied: bool) -> Result<Vec<Vec<String>>, Invalid> {
-        let strangers = clusters.iter().filter(|it| self.position(it).is_none());
-        self.check(strangers.map(|it| {
-            problem("clusters", At::FLEET, format!("cluster {} is not in the fleet; add it to `clusters`", quoted(it)))
+        let strangers = clusters.iter().filter(|cluster| self.position(cluster).is_none());
+        self.check(strangers.map(|cluster| {
+            problem(
+                "clusters",
+                At::FLEET,
+                format!("cluster {} is not in the fleet; add it to `clusters`", quoted(cluster)),
+            )
         }))?;
         let mut groups = Vec::<Vec<String>>::new();
         let mut positions = HashMap::new();
@@ -123,7 +127,7 @@ impl Fleet {
             groups.resize_with(positions.len(), Vec::new);
             groups[position].push(cluster.clone());
         }
-        let used = groups.iter().flat_map(|it| self.overrides_of(&it[0])).filter(|_| !values_applied);
+        let used = groups.iter().flat_map(|group| self.overrides_of(&group[0])).filter(|_| !values_applied);
         let with_values = used.filter_map(|&ix| Some((ix, self.overrides[usize::from(ix)].values.first()?.1))).take(1);
         self.check(with_values.map(|(ix, at)| {
             problem(format!("overrides[{ix}]"), at, "`values` are for a chart, and the input is none; use `patches`")
@@ -136,7 +140,7 @@ impl Fleet {
         let all = self
             .overrides_of(cluster)
             .iter()
-            .flat_map(|&ix| self.overrides[usize::from(ix)].values.iter().map(move |it| (ix, it)));
+            .flat_map(|&ix| self.overrides[usize::from(ix)].values.iter().map(move |values_file| (ix, values_file)));
         all.map(|(ix, (name, at))| {
             read(name).map_err(|why| self.invalid(vec![problem(format!("overrides[{ix}]"), *at, why)]))
         })
@@ -161,7 +165,7 @@ impl Fleet {
 
     /// Returns what is valid, and most likely not meant.
     pub fn doubts(&self) -> Vec<v1::Problem> {
-        self.check(self.doubts.clone()).err().map(Invalid::into_problems).unwrap_or_default()
+        self.check(self.warnings.clone()).err().map(Invalid::into_problems).unwrap_or_default()
     }
 
     /// Reports whether any cluster gets something of its own.
@@ -180,7 +184,12 @@ impl Fleet {
             let stage = self.position(cluster).and_then(|ix| self.entries[ix].stage);
             stage.map_or(&mut without_stage, |ix| &mut members[ix]).push(cluster.clone());
         }
-        let stages = self.stages.iter().zip(members).filter(|(_, it)| !it.is_empty()).map(|(stage, it)| stage.with(it));
+        let stages = self
+            .stages
+            .iter()
+            .zip(members)
+            .filter(|(_, clusters)| !clusters.is_empty())
+            .map(|(stage, clusters)| stage.with(clusters));
         let mut strategy = v1::Strategy {
             stages: stages.collect(),
             on_failure: self.on_failure.into(),
@@ -208,7 +217,7 @@ impl Fleet {
     fn position(&self, cluster: &str) -> Option<usize> {
         self.by_name
             .get(cluster)
-            .or_else(|| self.patterns.iter().find(|it| it.0.matches(cluster)).map(|it| &it.1))
+            .or_else(|| self.patterns.iter().find(|pattern| pattern.0.matches(cluster)).map(|pattern| &pattern.1))
             .copied()
     }
 
@@ -223,8 +232,8 @@ impl Fleet {
 
     fn invalid(&self, mut problems: Vec<Problem>) -> Invalid {
         let origins = Origins::default().with_fleet(vec![self.file.clone()]);
-        problems.sort_by_key(|it| it.at);
-        problems.iter_mut().for_each(|it| origins.localize(it));
+        problems.sort_by_key(|problem| problem.at);
+        problems.iter_mut().for_each(|problem| origins.localize(problem));
         Invalid { problems, origins }
     }
 }
@@ -234,7 +243,7 @@ impl Variant {
         let Some((fleet, cluster)) = &self.fleet else { return Changes::new(self.common.changes.iter(), Vec::new()) };
         let overrides =
             fleet.overrides_of(cluster).iter().flat_map(|&position| &fleet.overrides[usize::from(position)].changes);
-        Changes::new(self.common.changes.iter().chain(overrides), fleet.doubts.clone())
+        Changes::new(self.common.changes.iter().chain(overrides), fleet.warnings.clone())
     }
 
     /// Returns the files that the changes are in, in the order of their positions.
@@ -246,5 +255,5 @@ impl Variant {
 /// Returns a key by which `eu-9` comes before `eu-10`.
 fn natural(name: &str) -> impl Iterator<Item = (usize, &[u8])> {
     let parts = name.as_bytes().chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit());
-    parts.map(|it| (if it[0].is_ascii_digit() { it.len() } else { 0 }, it))
+    parts.map(|part| (if part[0].is_ascii_digit() { part.len() } else { 0 }, part))
 }

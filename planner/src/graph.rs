@@ -119,38 +119,38 @@ impl Graph {
     /// Walks depth-first in document order. Each edge back to a component on the current path closes one cycle.
     pub fn cycles(&self, most: usize) -> (Vec<Cycle>, usize) {
         #[derive(Clone, Copy, PartialEq)]
-        enum Seen {
+        enum VisitState {
             Never,
             OnPath(usize),
             Done,
         }
-        let mut seen = vec![Seen::Never; self.len()];
+        let mut seen = vec![VisitState::Never; self.len()];
         let mut cycles = Vec::new();
         let mut more = 0;
         // The current path: each component, with the number of its dependencies that were visited.
         let mut path: Vec<(u32, usize)> = Vec::new();
         for start in 0..self.len() as u32 {
-            if seen[start as usize] != Seen::Never {
+            if seen[start as usize] != VisitState::Never {
                 continue;
             }
-            seen[start as usize] = Seen::OnPath(0);
+            seen[start as usize] = VisitState::OnPath(0);
             path.push((start, 0));
             while let Some((component, visited)) = path.last_mut() {
                 let from = *component;
                 let Some(&to) = self.before(from).get(*visited) else {
-                    seen[from as usize] = Seen::Done;
+                    seen[from as usize] = VisitState::Done;
                     path.pop();
                     continue;
                 };
                 *visited += 1;
                 match seen[to as usize] {
-                    Seen::Never => {
-                        seen[to as usize] = Seen::OnPath(path.len());
+                    VisitState::Never => {
+                        seen[to as usize] = VisitState::OnPath(path.len());
                         path.push((to, 0));
                     }
-                    Seen::OnPath(_) if cycles.len() == most => more += 1,
-                    Seen::OnPath(depth) => cycles.push(cycle(&path[depth..], from, to)),
-                    Seen::Done => {}
+                    VisitState::OnPath(_) if cycles.len() == most => more += 1,
+                    VisitState::OnPath(depth) => cycles.push(cycle(&path[depth..], from, to)),
+                    VisitState::Done => {}
                 }
             }
         }

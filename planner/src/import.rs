@@ -3,12 +3,12 @@
 use std::io;
 use std::path::Path;
 
-use crate::registry::export::{self, Document};
-use crate::registry::{KUBERNETES, Kind, Registrant, Source, file};
+use crate::registry::export::{self, StoredModel};
+use crate::registry::{EntrySource, KUBERNETES, ModelKind, Registrant, file};
 
 /// The entries so far.
 #[derive(Debug, Default)]
-pub struct Import(Vec<Document>);
+pub struct Import(Vec<StoredModel>);
 
 impl Import {
     /// Adds Meshery's models in a file, archive or folder. Returns the number of their entries, and the number of other files.
@@ -22,8 +22,8 @@ impl Import {
     /// Adds a cluster with the kinds that it serves, each after its apiVersion. As in Meshery, they are of the model `kubernetes`.
     pub fn add_cluster(&mut self, name: &str, kinds: Vec<(String, String)>) {
         let registrant = Registrant { kind: KUBERNETES.into(), ..Registrant::named(name) };
-        let kinds: Vec<_> = kinds.into_iter().map(|(api_version, kind)| Kind { kind, api_version }).collect();
-        self.0.push(Document::new((KUBERNETES, ""), Source::Cluster, Some(&registrant), "", &kinds));
+        let kinds: Vec<_> = kinds.into_iter().map(|(api_version, kind)| ModelKind { kind, api_version }).collect();
+        self.0.push(StoredModel::new((KUBERNETES, ""), EntrySource::Cluster, Some(&registrant), "", &kinds));
     }
 
     pub fn text(&self) -> String {
@@ -32,7 +32,7 @@ impl Import {
 
     /// Writes a new file, or replaces an earlier import.
     pub fn write(&self, path: &Path) -> io::Result<()> {
-        if export::read(path)?.iter().any(|it| it.source == Source::Registration) {
+        if export::read(path)?.iter().any(|document| document.source == EntrySource::Registration) {
             return Err(io::Error::other("it has the registrations of an adapter"));
         }
         path.parent().map_or(Ok(()), std::fs::create_dir_all)?;

@@ -140,7 +140,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     // Templates of Deployments set variables that are not used to the empty string.
     let default_registrant = default_registrant.filter(|name| !name.is_empty());
     let endpoint = Endpoint::open(&register, registry.as_deref(), serve.insecure_listen).await?;
-    let registrations = endpoint.as_ref().map(|it| it.folder.clone()).or(register.register_folder);
+    let registrations = endpoint.as_ref().map(|endpoint| endpoint.folder.clone()).or(register.register_folder);
     let paths = (registry.is_some() || registrations.is_some()).then_some(Paths { registry, registrations });
     let watch = paths.map(|paths| Watch::start_with(paths, default_registrant.clone())).transpose();
     let watch = watch.map_err(|error| program::Error::usage(watch::chain(&error)))?;

@@ -17,7 +17,7 @@ mod warnings;
 use std::fmt;
 use std::sync::Arc;
 
-use self::input::{Content, Read};
+use self::input::{InputContent, ParsedInput};
 pub use self::part::{Placement, Selection};
 use self::warnings::Warnings;
 use crate::budget::{Budget, Spent};
@@ -328,7 +328,7 @@ pub(crate) fn plan_with(
 ) -> Result<Plan, Refusal> {
     let Request { source, operation, dry_run, clusters, charts, selection, default_namespace, limits } = request;
     let Extras { instance, name, strict, check_schemas, tests, variant, mut files } = extras;
-    let mut wishes = Wishes {
+    let mut options = PlanOptions {
         instance,
         name,
         strict,
@@ -346,22 +346,28 @@ pub(crate) fn plan_with(
         limits,
     };
     let read = match (&mut files, source) {
-        (Some(files), _) => Read::of_files(files, &limits, budget)?,
-        (None, Source::Text(text)) => Read::of_text(text, &wishes, budget)?,
-        (None, Source::Tree(node, doubts)) => Read::of_tree(node, doubts),
+        (Some(files), _) => ParsedInput::of_files(files, &limits, budget)?,
+        (None, Source::Text(text)) => ParsedInput::of_text(text, &options, budget)?,
+        (None, Source::Tree(node, doubts)) => ParsedInput::of_tree(node, doubts),
     };
     let Some((inner, outer_id)) = read.wrapped() else {
-        return planned(read, wishes, registries, budget, origins);
+        return planned(read, options, registries, budget, origins);
     };
     budget.spend(3 * inner.len())?;
-    wishes.outer_id = outer_id;
+    options.outer_id = outer_id;
     // Lines and columns refer to the design's own text, which is what its author sees, and not to the file around it.
     let within = read.origins.files().first().map(|file| Origins::one(format!("{}/patternFile", file.name)));
     drop(read);
-    planned(Read::of_design(&inner, within.unwrap_or_default(), &limits, budget), wishes, registries, budget, origins)
+    planned(
+        ParsedInput::of_design(&inner, within.unwrap_or_default(), &limits, budget),
+        options,
+        registries,
+        budget,
+        origins,
+    )
 }
 
-struct Wishes {
+struct PlanOptions {
     instance: String,
     name: String,
     strict: bool,
@@ -381,27 +387,27 @@ struct Wishes {
 }
 
 fn planned(
-    read: Read<'_>,
-    wishes: Wishes,
+    read: ParsedInput<'_>,
+    options: PlanOptions,
     registries: Layers<'_>,
     budget: &Budget,
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
-    let Read { content, mut problems, doubts, text, origins: files } = read;
-    *origins = files.with_fleet(wishes.variant.as_ref().map(Variant::files).unwrap_or_default());
+    let ParsedInput { content, mut problems, doubts, text, origins: files } = read;
+    *origins = files.with_fleet(options.variant.as_ref().map(Variant::files).unwrap_or_default());
     let origins = &*origins;
     budget.check()?;
     let mut warnings = Warnings::default();
-    let are_manifests = matches!(content, Content::Manifests(_));
+    let are_manifests = matches!(content, InputContent::Manifests(_));
     let design = match content {
-        Content::Design(node) => {
-            node.and_then(|node| design::read(node, text.as_ref(), &wishes.limits, budget, &mut problems))
+        InputContent::Design(node) => {
+            node.and_then(|node| design::read(node, text.as_ref(), &options.limits, budget, &mut problems))
         }
-        Content::Manifests(documents) => {
-            let default_namespace = wishes.default_namespace.as_str();
+        InputContent::Manifests(documents) => {
+            let default_namespace = options.default_namespace.as_str();
             let problems = &mut problems;
-            let reader = manifests::Reader { source: text, origins, default_namespace, problems, budget };
-            input::of_manifests(documents, reader, &wishes, &mut warnings)?
+            let reader = manifests::ManifestReader { source: text, origins, default_namespace, problems, budget };
+            input::of_manifests(documents, reader, &options, &mut warnings)?
         }
     };
     budget.check()?;
@@ -424,15 +430,15 @@ fn planned(
             problems.push(Problem::new(Kind::LimitExceeded, field, At::START, message));
         }
     }
-    let outer_id = wishes.outer_id.as_deref().filter(|_| id.is_empty());
+    let outer_id = options.outer_id.as_deref().filter(|_| id.is_empty());
     let mut id = outer_id.unwrap_or(&id).to_owned();
-    if !wishes.name.is_empty() && id.is_empty() {
-        id = design::derived_id(&wishes.name, "");
-        name = wishes.name.clone().into();
-    } else if !wishes.name.is_empty() {
+    if !options.name.is_empty() && id.is_empty() {
+        id = design::derived_id(&options.name, "");
+        name = options.name.clone().into();
+    } else if !options.name.is_empty() {
         let message = format!(
             "the name {} is not used, because the design has an id of its own; for a second copy, set `instance`",
-            problem::quoted(&wishes.name)
+            problem::quoted(&options.name)
         );
         warnings.add(|| Warning::of_design("name", Code::OptionWithoutEffect, message));
     }
@@ -441,7 +447,7 @@ fn planned(
         let message = format!("the design has no id; it takes {}, the id of the response around it", marks.design);
         warnings.add(|| Warning::of_design(INNER_ID, Code::ValueSuspicious, message));
     }
-    marks.design = switchyard_proto::derived::instance_id(&marks.design, &wishes.instance);
+    marks.design = switchyard_proto::derived::instance_id(&marks.design, &options.instance);
     if let Some(design::Ignored { field, count }) = ignored {
         let message = format!(
             "the design has components under both `components` and `services`; the {count} under `{field}` are ignored"
@@ -449,32 +455,32 @@ fn planned(
         warnings.add(|| Warning::of_design(field, Code::ComponentsIgnored, message));
     }
     let mut drafts = draft::Drafts {
-        strict: wishes.strict,
-        installs_charts: wishes.charts && wishes.operation == Operation::Deploy,
+        strict: options.strict,
+        installs_charts: options.charts && options.operation == Operation::Deploy,
         ..Default::default()
     };
     // Without components, the plan removes or tests what the clusters have.
-    drafts.variant = wishes
+    drafts.variant = options
         .variant
         .clone()
-        .filter(|_| components.left() > 0 || (wishes.operation == Operation::Deploy && !wishes.tests));
-    drafts.take(components, registries, &wishes.default_namespace, &mut problems, &mut warnings, budget)?;
-    if wishes.check_schemas {
-        schemas::check(&drafts.semantic, wishes.strict, (&mut problems, &mut warnings), budget)?;
+        .filter(|_| components.left() > 0 || (options.operation == Operation::Deploy && !options.tests));
+    drafts.take(components, registries, &options.default_namespace, &mut problems, &mut warnings, budget)?;
+    if options.check_schemas {
+        schemas::check(&drafts.semantic, options.strict, (&mut problems, &mut warnings), budget)?;
     }
     let mut edges = order::edges(&drafts, &mut problems, &mut warnings, budget)?;
-    let part = wishes.selection.resolve(&drafts, &edges, &mut problems, budget)?;
+    let part = options.selection.resolve(&drafts, &edges, &mut problems, budget)?;
     // A design is refused as a whole; an address matters only if it is needed.
     let part = part.filter(|_| problems.is_empty());
-    let partial = part.is_some_and(|part| part.take(&mut drafts, &mut edges, wishes.operation, &mut warnings));
+    let partial = part.is_some_and(|part| part.take(&mut drafts, &mut edges, options.operation, &mut warnings));
     let addresses = drafts.bad_addresses();
     if !problems.is_empty() {
         return refused(problems, addresses);
     }
-    if !addresses.is_empty() && !wishes.dry_run {
+    if !addresses.is_empty() && !options.dry_run {
         return Err(Refusal::Addresses(addresses));
     }
-    let hooks = hooks::take(&mut drafts.semantic, &mut edges, &wishes, budget)?;
+    let hooks = hooks::take(&mut drafts.semantic, &mut edges, &options, budget)?;
     // After the selection, so that this order adds no component to it.
     uses::add(&drafts.semantic, &mut edges);
     let early = hooks.early(&drafts.semantic, &edges, text);
@@ -483,19 +489,20 @@ fn planned(
     }
     hooks.put_back(&mut drafts.semantic, &early, &mut edges);
     drafts.warn_of_addresses(&mut warnings);
-    if wishes.charts {
-        drafts.warn_of_charts(&wishes.default_namespace, &mut warnings);
+    if options.charts {
+        drafts.warn_of_charts(&options.default_namespace, &mut warnings);
     }
     let set_aside = std::mem::take(&mut drafts.set_aside);
-    let answer = steps::Answer { operation: wishes.operation, charts: wishes.charts, clusters: &wishes.clusters };
-    let steps = steps::build(drafts, edges, &marks, answer, budget)?;
+    let step_options =
+        steps::StepOptions { operation: options.operation, charts: options.charts, clusters: &options.clusters };
+    let steps = steps::build(drafts, edges, &marks, step_options, budget)?;
     Ok(Plan {
-        operation: wishes.operation,
-        dry_run: wishes.dry_run,
+        operation: options.operation,
+        dry_run: options.dry_run,
         design_id: marks.design,
         design_name: name.into_owned(),
         design_version: marks.version,
-        clusters: wishes.clusters,
+        clusters: options.clusters,
         set_aside,
         warnings: warnings.into_sorted(text.as_ref(), origins),
         partial,

@@ -248,7 +248,7 @@ impl Subcode {
     pub(crate) fn of(message: &str) -> Option<Self> {
         [Self::UnknownKey, Self::InvalidAnnotation, Self::NameMissing, Self::ModelChosen]
             .into_iter()
-            .find(|it| message.starts_with(it.opening()))
+            .find(|subcode| message.starts_with(subcode.opening()))
     }
 }
 

@@ -95,7 +95,7 @@ impl Endpoint {
             ));
         }
         let folder =
-            args.register_folder.clone().or_else(|| Some(registry.filter(|it| it.is_dir())?.join("registrations")));
+            args.register_folder.clone().or_else(|| Some(registry.filter(|path| path.is_dir())?.join("registrations")));
         let folder = folder
             .ok_or_else(|| usage("needs a folder to write to: give --register-folder, or a folder as --registry"))?;
         folder::lock(&folder).map_err(|error| {
@@ -114,16 +114,16 @@ impl Endpoint {
         let Self { listener, allowed, folder } = self;
         let registrar =
             Arc::new(Mutex::new(Registrar { allowed, folder, registry, period: Period::from(Instant::now()) }));
-        http1::serve(listener, move |request, peer| answer(registrar.clone(), request, peer.ip())).await
+        http1::serve(listener, move |request, peer| respond(registrar.clone(), request, peer.ip())).await
     }
 }
 
-async fn answer(registrar: Arc<Mutex<Registrar>>, request: Request, peer: IpAddr) -> Response {
+async fn respond(registrar: Arc<Mutex<Registrar>>, request: Request, peer: IpAddr) -> Response {
     let late = |_| Err(Declined(StatusCode::REQUEST_TIMEOUT, format!("the body did not arrive within {BODY_LIMIT:?}")));
     let body = tokio::time::timeout(BODY_LIMIT, body(request)).await.unwrap_or_else(late);
     // One at a time, so that registrations never take more than one processor from planning.
     let mut registrar = registrar.lock_owned().await;
-    let response = tokio::task::spawn_blocking(move || registrar.answer(body, peer)).await;
+    let response = tokio::task::spawn_blocking(move || registrar.respond(body, peer)).await;
     response
         .unwrap_or_else(|_| plain(StatusCode::INTERNAL_SERVER_ERROR, "the planner has failed; its log has the cause"))
 }
@@ -162,7 +162,7 @@ async fn body(request: Request) -> Result<Vec<u8>, Declined> {
 }
 
 impl Registrar {
-    fn answer(&mut self, body: Result<Vec<u8>, Declined>, peer: IpAddr) -> Response {
+    fn respond(&mut self, body: Result<Vec<u8>, Declined>, peer: IpAddr) -> Response {
         let wait = self.period.count(Instant::now());
         let too_many = |_| {
             Err(Declined(
@@ -233,7 +233,7 @@ mod tests {
         let registry = Shared::new(Registry::builtin());
         let mut registrar = Registrar { allowed: Vec::new(), folder: PathBuf::new(), registry, period: start.into() };
         assert!((0..MAX_REQUESTS).all(|_| registrar.period.count(start).is_none()));
-        let response = registrar.answer(Ok(Vec::new()), [127, 0, 0, 1].into());
+        let response = registrar.respond(Ok(Vec::new()), [127, 0, 0, 1].into());
         assert_eq!((response.status().as_u16(), response.headers().contains_key(header::RETRY_AFTER)), (429, true));
         assert_eq!(
             [PERIOD / 4, PERIOD].map(|after| registrar.period.count(start + after)),

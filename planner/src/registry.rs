@@ -20,10 +20,10 @@ use std::sync::Arc;
 
 pub use address::{Address, Port};
 pub use entries::Model;
-pub(crate) use entries::{Doubt, Kind, Source, Wanted};
-use entries::{Entries, FileName};
+pub(crate) use entries::{EntrySource, ModelKind, ModelWarning, Wanted};
+use entries::{FileName, ModelEntries};
 pub use form::Form;
-pub(crate) use values::Values;
+pub(crate) use values::ModelValues;
 
 use crate::graph;
 use crate::problem::quoted;
@@ -73,12 +73,12 @@ pub struct Registry {
     registrants: Vec<Registrant>,
     /// The registrants that have chosen their own names, and so are never found by them.
     self_named: Range<usize>,
-    models: HashMap<String, Entries>,
+    models: HashMap<String, ModelEntries>,
     /// What adapters and clusters have of models that the installation has configured itself.
-    overridden: HashMap<String, Entries>,
+    overridden: HashMap<String, ModelEntries>,
     default: Option<usize>,
     /// Values of the models' charts.
-    values: Values,
+    values: ModelValues,
 }
 
 /// Mistake in the entries of a registry.
@@ -175,7 +175,7 @@ impl Registry {
             entries.entry(name).or_insert_with(|| Vec::with_capacity(1)).push(model);
         }
         registry.models =
-            entries.into_iter().map(|(name, all)| (name, Entries::new(all, &registry.registrants))).collect();
+            entries.into_iter().map(|(name, all)| (name, ModelEntries::new(all, &registry.registrants))).collect();
         if !default_registrant.is_empty() {
             let index = find(&mut registry, &default_registrant, &|| "default_registrant".into())?;
             registry.default = Some(index);
@@ -231,8 +231,8 @@ impl Registry {
         both.into_iter().flat_map(move |(entries, is_overridden)| {
             entries
                 .into_iter()
-                .flat_map(|it| &it.all)
-                .map(move |it| (it, self.registrant(it.registrant), is_overridden))
+                .flat_map(|entries| &entries.all)
+                .map(move |model| (model, self.registrant(model.registrant), is_overridden))
         })
     }
 
@@ -246,14 +246,14 @@ impl Registry {
     }
 
     fn is_configured(&self, model: &str) -> bool {
-        self.entries(model).next().is_some_and(|(entry, ..)| entry.source == Source::Configured)
+        self.entries(model).next().is_some_and(|(entry, ..)| entry.source == EntrySource::Configured)
     }
 
     fn named(&self) -> impl Iterator<Item = &Registrant> {
         self.registrants[..self.self_named.start].iter().chain(&self.registrants[self.self_named.end..])
     }
 
-    fn choose(&self, wanted: Wanted<'_>) -> Option<(&Model, Option<Doubt<'_>>)> {
+    fn choose(&self, wanted: Wanted<'_>) -> Option<(&Model, Option<ModelWarning<'_>>)> {
         self.models.get(wanted.model)?.choose(wanted, &self.registrants)
     }
 
@@ -313,10 +313,13 @@ impl<'r> Layers<'r> {
     }
 
     /// Looks up the entry for a component.
-    pub(crate) fn choose(self, wanted: Wanted<'_>) -> (Found<'r>, Option<Doubt<'r>>) {
+    pub(crate) fn choose(self, wanted: Wanted<'_>) -> (Found<'r>, Option<ModelWarning<'r>>) {
         for registry in self.each() {
-            if let Some((model, doubt)) = registry.choose(wanted) {
-                return (Found { model: Some(model), registrant: registry.registrant(model.registrant) }, doubt);
+            if let Some((model, model_warning)) = registry.choose(wanted) {
+                return (
+                    Found { model: Some(model), registrant: registry.registrant(model.registrant) },
+                    model_warning,
+                );
             }
         }
         if self.each().any(|registry| registry.models.contains_key(wanted.model)) {
@@ -324,13 +327,13 @@ impl<'r> Layers<'r> {
         }
         let default = self.each().find_map(Registry::default_registrant);
         let cluster = default.is_none().then(|| self.cluster_that_serves(wanted)).flatten();
-        (Found { model: None, registrant: default.or(cluster) }, cluster.map(|_| Doubt::OtherModel))
+        (Found { model: None, registrant: default.or(cluster) }, cluster.map(|_| ModelWarning::OtherModel))
     }
 
     /// A cluster knows its custom resources, but not what designs call their models. Every cluster has Kubernetes' own kinds, so
     /// these say nothing of a model.
     fn cluster_that_serves(self, Wanted { kind, api_version, .. }: Wanted<'_>) -> Option<&'r Registrant> {
-        let serves = |entry: &Model| entry.source == Source::Cluster && entry.names(kind, api_version);
+        let serves = |entry: &Model| entry.source == EntrySource::Cluster && entry.names(kind, api_version);
         self.own
             .entries(KUBERNETES)
             .find(|(entry, ..)| serves(entry))?
@@ -340,7 +343,7 @@ impl<'r> Layers<'r> {
 
     /// Returns the values for the chart of the entry that [`find`](Self::find) returns. Those of the request's entries are in
     /// `of_request`. Entries that name kinds have no values.
-    pub(crate) fn values(self, name: &str, version: &str, of_request: &'r Values) -> Option<&'r Arc<str>> {
+    pub(crate) fn values(self, name: &str, version: &str, of_request: &'r ModelValues) -> Option<&'r Arc<str>> {
         let wanted = Wanted { model: name, version, ..Wanted::default() };
         match self.request.and_then(|request| request.choose(wanted)) {
             Some((model, _)) => of_request.get(name, &model.version),

@@ -150,7 +150,7 @@ impl Planner {
         };
         drop(stop_on_drop);
         let (strategy, plans) = parts;
-        let strategy = strategy.map(|it| PlanResponse { part: None, strategy: Some(it) });
+        let strategy = strategy.map(|strategy| PlanResponse { part: None, strategy: Some(strategy) });
         let held = strategy.into_iter().chain(plans.into_iter().flatten()).map(move |part| {
             // The memory is released when the last part has been sent.
             let _held = &budget;

@@ -159,13 +159,13 @@ async fn try_requests_from(first: usize) {
         let sent = program.send(bytes);
         let meanwhile = async {
             let start = processor_time(program.child.id());
-            let answer = program.send(trivial().encode_to_vec()).await;
-            (answer, processor_time(program.child.id()) - start)
+            let response = program.send(trivial().encode_to_vec()).await;
+            (response, processor_time(program.child.id()) - start)
         };
-        let (answer, (next, next_took)) = tokio::join!(sent, meanwhile);
+        let (response, (next, next_took)) = tokio::join!(sent, meanwhile);
         let took = processor_time(program.child.id()) - start;
         let used = program.peak() - before;
-        let outcome = match &answer {
+        let outcome = match &response {
             Ok(parts) => format!("{parts} parts"),
             Err(status) => format!("{:?} {}", status.code(), status.message()),
         };
@@ -180,15 +180,15 @@ async fn try_requests_from(first: usize) {
         if next_took > Duration::from_secs(1) * SLOW || next.is_err() {
             complain(format!("the next caller got {next:?} after {next_took:?}"));
         }
-        if let Err(why) = as_expected(&answer, expected) {
+        if let Err(why) = as_expected(&response, expected) {
             complain(why);
         }
     }
     assert!(wrong.is_empty(), "{wrong}");
 }
 
-fn as_expected(answer: &Result<usize, Status>, expected: Expected) -> Result<(), String> {
-    let status = match (answer, expected) {
+fn as_expected(response: &Result<usize, Status>, expected: Expected) -> Result<(), String> {
+    let status = match (response, expected) {
         (Ok(_), Expected::Planned | Expected::Anything) => return Ok(()),
         (Ok(parts), Expected::Refused(..)) => return Err(format!("was planned, in {parts} parts")),
         (Err(status), Expected::Planned) => return Err(format!("was refused: {status:?}")),
@@ -262,8 +262,8 @@ async fn requests_that_never_end_leave_room_for_others() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let start = processor_time(program.child.id());
-    let answer = tokio::time::timeout(Duration::from_secs(120), program.client.clone().plan(trivial())).await;
-    assert_eq!(answer.expect("it does not wait for the others").map(|_| ()).map_err(|status| status.code()), Ok(()));
+    let response = tokio::time::timeout(Duration::from_secs(120), program.client.clone().plan(trivial())).await;
+    assert_eq!(response.expect("it does not wait for the others").map(|_| ()).map_err(|status| status.code()), Ok(()));
     assert!(processor_time(program.child.id()) - start < Duration::from_secs(1) * SLOW);
     assert!(program.peak() - before < 200_000_000, "{}", program.peak() - before);
     for task in stalled {

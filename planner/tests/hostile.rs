@@ -123,17 +123,17 @@ fn knot(count: usize) -> String {
 #[test]
 fn hostile_documents_are_refused_cheaply() {
     // The limits are for a release build; unoptimised code gets more processor time.
-    let patience = if cfg!(debug_assertions) { Duration::from_secs(60) } else { Duration::from_secs(1) };
+    let timeout = if cfg!(debug_assertions) { Duration::from_secs(60) } else { Duration::from_secs(1) };
     let base = forget_peak();
     for Case { name, text, message, memory } in cases() {
         let text = text();
         forget_peak();
         let start = processor_time(std::process::id());
-        let answer = try_plan(&text);
+        let response = try_plan(&text);
         let took = processor_time(std::process::id()) - start;
         let used = peak().saturating_sub(base + text.len() as u64);
         eprintln!("{name}: {took:?}, {} KiB for {} KiB", used >> 10, text.len() >> 10);
-        match answer {
+        match response {
             Ok(_) => assert!(message.is_empty(), "{name}: planned"),
             Err(Refusal::Design { problems, .. }) => {
                 assert!(problems.iter().any(|problem| problem.message.contains(message)), "{name}: {}", problems[0]);
@@ -141,7 +141,7 @@ fn hostile_documents_are_refused_cheaply() {
             }
             Err(other) => panic!("{name}: {other}"),
         }
-        assert!(took < patience, "{name}: {took:?}");
+        assert!(took < timeout, "{name}: {took:?}");
         // This includes memory that the allocator kept from the previous case, so the check is stricter than necessary.
         let allowed = (64 << 20).max(memory * text.len() as u64);
         assert!(used < allowed, "{name}: {} KiB", used >> 10);

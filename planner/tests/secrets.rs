@@ -35,7 +35,7 @@ impl<'a> MakeWriter<'a> for Log {
 }
 
 #[tokio::test]
-async fn marked_values_are_in_no_log_line_and_no_status() {
+async fn canary_values_are_in_no_log_line_and_no_status() {
     const CANARY: &str = "canary-7f3a";
     let log = Log::default();
     let filter = "trace,h2=off,hyper=off,hyper_util=off,tower=off,mio=off";

@@ -137,7 +137,11 @@ impl Role {
     /// Reads the annotations of an object. If it has those of both tools, Helm's count.
     pub fn of<'a>(annotation: impl Fn(&str) -> Option<&'a str>) -> Self {
         let words = |key: &str| -> Vec<String> {
-            annotation(key).into_iter().flat_map(|it| it.split(',')).map(|it| it.trim().to_lowercase()).collect()
+            annotation(key)
+                .into_iter()
+                .flat_map(|list| list.split(','))
+                .map(|word| word.trim().to_lowercase())
+                .collect()
         };
         let is_of_helm = annotation(HELM).is_some();
         let helm_policy = "helm.sh/hook-delete-policy";
@@ -173,7 +177,7 @@ impl Role {
         events.dedup();
         let policies: Vec<_> =
             policy_keys.iter().flat_map(|key| words(key)).map(|word| word.replace('-', "")).collect();
-        let has = |policy: &str| policies.iter().any(|it| it == policy);
+        let has = |policy: &str| policies.iter().any(|listed| listed == policy);
         let log_policies = words("helm.sh/hook-output-log-policy");
         Self::Hook(Hook {
             events,

@@ -30,7 +30,7 @@ pub struct Merge {
     /// Positions in `clusters`.
     cluster_positions: HashMap<String, usize>,
     headers: Headers,
-    steps: Vec<Step>,
+    steps: Vec<MergedStep>,
     /// Positions in `steps`, by id.
     step_positions: HashMap<String, usize>,
     order: Order,
@@ -53,10 +53,10 @@ pub enum Conflict {
     },
 }
 
-struct Step {
+struct MergedStep {
     id: String,
     /// What all variants must have in common, and the cluster of the first. `None` while the step is on no cluster.
-    carrier: Option<(Carrier, usize)>,
+    handler: Option<(StepHandler, usize)>,
     /// The keys have neither clusters nor edges.
     variants: HashMap<PlanStep, Variant>,
 }
@@ -69,7 +69,7 @@ struct Variant {
 
 /// Who carries a step out, and with which chart.
 #[derive(PartialEq)]
-struct Carrier {
+struct StepHandler {
     adapter: Option<(String, u32, i32)>,
     chart: Option<v1::Chart>,
 }
@@ -137,7 +137,7 @@ impl Merge {
             return position;
         }
         self.step_positions.insert(id.to_owned(), self.steps.len());
-        self.steps.push(Step { id: id.to_owned(), carrier: None, variants: HashMap::new() });
+        self.steps.push(MergedStep { id: id.to_owned(), handler: None, variants: HashMap::new() });
         self.order.add_step()
     }
 
@@ -160,8 +160,8 @@ impl Merge {
             known.clusters.append(&mut clusters);
             return Ok(0);
         }
-        let (carrier, first_cluster) = step.carrier.get_or_insert_with(|| (Carrier::of(&variant), clusters[0]));
-        if *carrier != Carrier::of(&variant) {
+        let (handler, first_cluster) = step.handler.get_or_insert_with(|| (StepHandler::of(&variant), clusters[0]));
+        if *handler != StepHandler::of(&variant) {
             let what = format!("the adapter or the chart of component {}", step.id);
             let clusters = [*first_cluster, clusters[0]].map(|cluster| self.clusters[cluster].clone());
             return Err(Conflict::Differs { what, clusters });
@@ -181,8 +181,10 @@ impl Merge {
         let ids: Vec<_> = steps.iter().map(|step| step.id.clone()).collect();
         order.keep_edges_from(|earlier| !steps[earlier].variants.is_empty());
         let sorted = order.sort().map_err(|failure| match failure {
-            order::Failure::Cycle(cycle) => Conflict::Cycle(cycle.into_iter().map(|step| ids[step].clone()).collect()),
-            order::Failure::Tangled => Conflict::Tangled,
+            order::OrderFailure::Cycle(cycle) => {
+                Conflict::Cycle(cycle.into_iter().map(|step| ids[step].clone()).collect())
+            }
+            order::OrderFailure::Tangled => Conflict::Tangled,
         })?;
         for (later, earlier) in sorted.dropped {
             headers.warn_of_order(&ids[later], &ids[earlier]);
@@ -218,7 +220,7 @@ impl Merge {
     }
 }
 
-impl Carrier {
+impl StepHandler {
     fn of(step: &PlanStep) -> Self {
         let adapter = match &step.route {
             Some(Route::Adapter(route)) => Some((route.host.clone(), route.port, route.protocol)),

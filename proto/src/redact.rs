@@ -34,8 +34,8 @@ pub fn presentable(url: &str) -> String {
         Some((name, _)) => format!("{name}=[redacted]"),
         None => "[redacted]".to_owned(),
     });
-    let mark = if fragment.is_empty() { "" } else { "#" };
-    format!("{place}?{}{mark}{fragment}", names.collect::<Vec<_>>().join("&"))
+    let separator = if fragment.is_empty() { "" } else { "#" };
+    format!("{place}?{}{separator}{fragment}", names.collect::<Vec<_>>().join("&"))
 }
 
 impl fmt::Debug for Patch {

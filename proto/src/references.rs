@@ -164,12 +164,12 @@ const BUILT_IN: [&str; 18] = [
 impl Kind {
     /// Returns the kind with this group and name, if its objects are referred to.
     pub fn of(group: &str, kind: &str) -> Option<Self> {
-        KINDS.iter().find(|it| (it.2, it.1) == (kind, group)).map(|it| it.0)
+        KINDS.iter().find(|row| (row.2, row.1) == (kind, group)).map(|row| row.0)
     }
 
     /// Returns the kind with this [name](Self::name).
     pub fn named(kind: &str) -> Option<Self> {
-        KINDS.iter().find(|it| it.2 == kind).map(|it| it.0)
+        KINDS.iter().find(|row| row.2 == kind).map(|row| row.0)
     }
 
     /// Returns its name, such as `ConfigMap`.
@@ -190,7 +190,7 @@ pub fn is_custom(group: &str) -> bool {
 
 /// Reports whether it is a kind of Kubernetes that is a Pod or has a pod template.
 pub fn is_workload(group: &str, kind: &str) -> bool {
-    POD_SPECS.iter().any(|it| (it.1, it.0) == (kind, group))
+    POD_SPECS.iter().any(|row| (row.1, row.0) == (kind, group))
 }
 
 /// Reports whether the kind is RoleBinding or ClusterRoleBinding.
@@ -203,18 +203,18 @@ pub fn may_use(group: &str, kind: &str) -> bool {
     is_workload(group, kind)
         || is_binding(group, kind)
         || is_custom(group)
-        || IN_OBJECT.iter().any(|it| (it.1, it.0) == (kind, group))
+        || IN_OBJECT.iter().any(|row| (row.1, row.0) == (kind, group))
 }
 
 /// Returns what an object uses. `top` returns a member of the object, such as `spec`.
 pub fn of<'a, T: Tree + 'a>(group: &str, kind: &str, top: impl Fn(&str) -> Option<&'a T>) -> Uses<'a> {
     let mut uses = Uses::default();
     let first = |path: &'static str| path.split_once(' ').unwrap_or((path, ""));
-    for (key, rest) in POD_SPECS.iter().filter(|it| (it.1, it.0) == (kind, group)).map(|it| first(it.2)) {
+    for (key, rest) in POD_SPECS.iter().filter(|row| (row.1, row.0) == (kind, group)).map(|row| first(row.2)) {
         let spec = rest.split_terminator(' ').fold(top(key), |node, key| node?.member(key));
         spec.into_iter().for_each(|spec| uses.add_pod(spec));
     }
-    for (_, _, path, used) in IN_OBJECT.iter().filter(|it| (it.1, it.0) == (kind, group)) {
+    for (_, _, path, used) in IN_OBJECT.iter().filter(|row| (row.1, row.0) == (kind, group)) {
         let (key, rest) = first(path);
         top(key).into_iter().for_each(|node| uses.add(node, rest, *used));
     }
@@ -235,7 +235,7 @@ pub fn of<'a, T: Tree + 'a>(group: &str, kind: &str, top: impl Fn(&str) -> Optio
     }
     // Of several references to one object, a required one sorts first and stays.
     uses.references.sort_unstable();
-    uses.references.dedup_by_key(|it| (it.kind, it.name));
+    uses.references.dedup_by_key(|reference| (reference.kind, reference.name));
     uses
 }
 
@@ -312,8 +312,9 @@ mod tests {
 
     /// Returns the references as text, with `?` after optional ones.
     fn used(group: &str, kind: &str, object: &Value) -> String {
-        let text =
-            |it: &Reference<'_>| format!("{}/{}{}", it.kind.name(), it.name, if it.is_optional { "?" } else { "" });
+        let text = |reference: &Reference<'_>| {
+            format!("{}/{}{}", reference.kind.name(), reference.name, if reference.is_optional { "?" } else { "" })
+        };
         of(group, kind, |key| object.get(key)).references.iter().map(text).collect::<Vec<_>>().join(" ")
     }
 

@@ -28,7 +28,7 @@ use tonic::Status;
 
 pub(crate) use self::layer::AuthLayer;
 pub use self::layer::Credential;
-use self::{cache::Cache, cluster::Cluster, token::Token};
+use self::{cache::Cache, cluster::AuthCluster, token::Token};
 pub use permission::{Permission, Verb};
 
 use crate::{
@@ -144,7 +144,7 @@ impl From<Error> for Status {
 /// Access to the auth cluster, with a cache of its answers. Clones share both.
 #[derive(Clone)]
 pub struct Auth {
-    cluster: Cluster,
+    cluster: AuthCluster,
     tokens: Arc<Cache<Arc<Identity>>>,
     permissions: Arc<Cache<()>>,
     keeps_denials: bool,
@@ -173,11 +173,11 @@ impl Auth {
     /// If the context does not exist or cannot be used.
     pub async fn new(args: &AuthArgs, kubeconfig: Option<&Path>) -> Result<Option<Self>, UnusableContext> {
         let Some(context) = &args.auth_cluster else { return Ok(None) };
-        let cluster = Cluster::new(context, kubeconfig, &args.auth_audience)
+        let cluster = AuthCluster::new(context, kubeconfig, &args.auth_audience)
             .await
             .map_err(|why| UnusableContext { context: context.clone(), why })?;
         // An alert on an increase would miss the first value of a series.
-        [true, false].into_iter().for_each(|is_answered| crate::metrics::reviewed(0, is_answered));
+        [true, false].into_iter().for_each(|has_response| crate::metrics::reviewed(0, has_response));
         Ok(Some(Self {
             keeps_denials: false,
             cluster,
@@ -205,7 +205,9 @@ impl Auth {
         for some in wanted.chunks(REVIEWS_PER_CALL) {
             let reviews: Vec<_> = some.iter().map(|permission| self.allows(caller, permission)).collect();
             let allowed = try_join_all(reviews).await?;
-            missing.extend(some.iter().zip(allowed).filter(|(_, allowed)| !allowed).map(|(it, _)| it.clone()));
+            missing.extend(
+                some.iter().zip(allowed).filter(|(_, allowed)| !allowed).map(|(permission, _)| permission.clone()),
+            );
         }
         Ok(missing)
     }

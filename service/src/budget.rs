@@ -13,10 +13,10 @@ use std::sync::{
 
 /// The bytes that all requests of a process may hold together. Clones share one budget.
 #[derive(Debug, Clone)]
-pub struct Budget(Arc<Inner>);
+pub struct Budget(Arc<BudgetCounter>);
 
 #[derive(Debug)]
-struct Inner {
+struct BudgetCounter {
     total: usize,
     held: AtomicUsize,
 }
@@ -49,7 +49,7 @@ pub enum Exceeded {
 impl Budget {
     /// Creates a budget of `total` bytes.
     pub fn new(total: usize) -> Self {
-        Self(Arc::new(Inner { total, held: AtomicUsize::new(0) }))
+        Self(Arc::new(BudgetCounter { total, held: AtomicUsize::new(0) }))
     }
 
     /// Opens the share of a request that may hold at most `most` bytes.
@@ -80,7 +80,7 @@ impl Share {
         if own > *most {
             return Err(Exceeded::Request { most: *most });
         }
-        let Inner { total, held: all } = &*budget.0;
+        let BudgetCounter { total, held: all } = &*budget.0;
         let take = |all: usize| Some(all.saturating_add(bytes)).filter(|all| all.saturating_add(own) <= *total);
         all.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| Exceeded::All { total: *total })?;
         *held = own;

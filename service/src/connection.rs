@@ -36,7 +36,7 @@ use crate::{
     config::ServeArgs,
     greeting::{Greeted, greet},
     metrics,
-    places::{Place, Places},
+    places::{ConnectionSlot, Places},
     tls::{PeerCertificate, Tls},
 };
 
@@ -46,7 +46,7 @@ const BEGINNING: Duration = Duration::from_secs(10);
 /// within 45 s. Clients do not limit the pings of a server.
 const PING_EVERY: Duration = Duration::from_secs(25);
 /// Time limit for the answer to a ping.
-const PING_ANSWER: Duration = Duration::from_secs(10);
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of open calls per connection: enough for many runs and their watchers.
 const STREAMS: u32 = 256;
 /// Maximum number of calls that a connection may reset before they are accepted, and of resets caused by invalid
@@ -115,7 +115,7 @@ pub(crate) async fn serve<S>(
         match bounds.places.take(peer.ip()) {
             Ok(place) => {
                 let connection = Connection { peer, bounds: bounds.clone(), closing: closing.clone(), _place: place };
-                connections.spawn(connection.conduct(stream, tls.clone(), service.clone()));
+                connections.spawn(connection.run(stream, tls.clone(), service.clone()));
             }
             Err(full) => {
                 metrics::connection_refused("places");
@@ -136,11 +136,11 @@ struct Connection {
     peer: SocketAddr,
     bounds: Bounds,
     closing: CancellationToken,
-    _place: Place,
+    _place: ConnectionSlot,
 }
 
 impl Connection {
-    async fn conduct<S>(self, stream: TcpStream, tls: Option<Arc<Tls>>, service: S)
+    async fn run<S>(self, stream: TcpStream, tls: Option<Arc<Tls>>, service: S)
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send,
@@ -214,7 +214,7 @@ impl Connection {
         builder
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_EVERY)
-            .keep_alive_timeout(PING_ANSWER)
+            .keep_alive_timeout(PING_TIMEOUT)
             .max_concurrent_streams(STREAMS)
             .max_pending_accept_reset_streams(PENDING_RESETS)
             .max_local_error_reset_streams(LOCAL_RESETS)

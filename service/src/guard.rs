@@ -32,7 +32,7 @@ use crate::{
 
 /// State of the guard, shared by all calls.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct GuardState {
     /// Names of the program's own services, without health and reflection.
     pub(crate) services: Vec<&'static str>,
     /// Paths of methods whose first message may contain the parent of the call's span.
@@ -52,23 +52,23 @@ pub(crate) struct Watch {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct GuardLayer(pub(crate) Arc<Watch>);
+pub(crate) struct GuardLayer(pub(crate) Arc<GuardState>);
 
 impl<S> Layer<S> for GuardLayer {
-    type Service = Guard<S>;
+    type Service = GuardService<S>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        Guard { inner, watch: Arc::clone(&self.0) }
+        GuardService { inner, watch: Arc::clone(&self.0) }
     }
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Guard<S> {
+pub(crate) struct GuardService<S> {
     inner: S,
-    watch: Arc<Watch>,
+    watch: Arc<GuardState>,
 }
 
-impl<S> Service<Request<Body>> for Guard<S>
+impl<S> Service<Request<Body>> for GuardService<S>
 where
     S: Service<Request<Body>, Response = Response<Body>> + Send,
     S::Future: Send + 'static,
@@ -95,14 +95,14 @@ where
         // Room for one complete message and the start of the next.
         let (request, received) = Received::count(request, watch.budget.share(2 * watch.max_message_bytes));
         // A handler can also panic before its first await point, which is here.
-        let answer = catch_unwind(AssertUnwindSafe(|| self.inner.call(request)));
+        let response_future = catch_unwind(AssertUnwindSafe(|| self.inner.call(request)));
         Box::pin(async move {
-            let Ok(answer) = answer else { return Ok(panicked().into_http()) };
+            let Ok(response_future) = response_future else { return Ok(panicked().into_http()) };
             let response = tokio::select! {
                 // `closing` first, so that it takes precedence if several are ready.
                 biased;
                 () = watch.closing.cancelled() => return Ok(status::shutting_down().into_status().into_http()),
-                answer = AssertUnwindSafe(answer).catch_unwind() => match answer {
+                result = AssertUnwindSafe(response_future).catch_unwind() => match result {
                     Ok(response) => response?,
                     Err(_) => return Ok(panicked().into_http()),
                 },
@@ -114,7 +114,7 @@ where
     }
 }
 
-impl Watch {
+impl GuardState {
     /// Admits and counts a call, or refuses it. Health and reflection are always admitted and not counted.
     fn admit(&self, path: &str) -> Result<Option<TaskTrackerToken>, Status> {
         if !self.is_work(path) {
@@ -189,7 +189,7 @@ fn panicked() -> Status {
 }
 
 /// Wraps a response in the guard.
-fn guarded(response: Response<Body>, watch: &Arc<Watch>, token: Tokens, path: &str) -> Response<Body> {
+fn guarded(response: Response<Body>, watch: &Arc<GuardState>, token: Tokens, path: &str) -> Response<Body> {
     if rpc::code_of(response.headers()) == Some(Code::Unimplemented) && rpc::is_silent(response.headers()) {
         return no_such_method(path).into_http();
     }
@@ -205,7 +205,7 @@ fn guarded(response: Response<Body>, watch: &Arc<Watch>, token: Tokens, path: &s
 struct GuardedBody {
     inner: Body,
     closing: Pin<Box<WaitForCancellationFutureOwned>>,
-    watch: Arc<Watch>,
+    watch: Arc<GuardState>,
     _token: Tokens,
 }
 

@@ -24,7 +24,7 @@ pub type Response = http::Response<Full<Bytes>>;
 /// Serves requests for as long as it is polled. `answer` also gets the address of the client.
 pub async fn serve<F>(
     listener: TcpListener,
-    answer: impl Fn(Request, SocketAddr) -> F + Clone + Send + 'static,
+    respond: impl Fn(Request, SocketAddr) -> F + Clone + Send + 'static,
 ) -> Infallible
 where
     F: Future<Output = Response> + Send + 'static,
@@ -39,9 +39,9 @@ where
             accepted = acceptor.next() => accepted,
             Some(_) = connections.join_next() => continue,
         };
-        let answer = answer.clone();
+        let respond = respond.clone();
         let service = service_fn(move |request| {
-            let response = answer(request, peer);
+            let response = respond(request, peer);
             async move { Ok::<_, Infallible>(response.await) }
         });
         let mut server = http1::Builder::new();

@@ -86,11 +86,11 @@ impl Endpoint {
     /// Serves requests for as long as it is polled.
     pub(crate) async fn serve(self) -> Infallible {
         let Self { listener, registry } = self;
-        http1::serve(listener, move |request, _| std::future::ready(answer(&registry, &request))).await
+        http1::serve(listener, move |request, _| std::future::ready(respond(&registry, &request))).await
     }
 }
 
-fn answer(registry: &Registry, request: &Request) -> Response {
+fn respond(registry: &Registry, request: &Request) -> Response {
     match request.uri().path() {
         "/metrics" => {}
         "/readyz" if IS_SERVING.load(Ordering::Relaxed) => return plain(StatusCode::OK, "serving"),
@@ -117,8 +117,8 @@ static REFUSED: LazyLock<Counter<u64>> = LazyLock::new(|| instruments::CONNECTIO
 static REVIEWS: LazyLock<Counter<u64>> = LazyLock::new(|| instruments::REVIEWS.counter());
 
 /// Counts reviews of the auth cluster. A denial is an answer.
-pub(crate) fn reviewed(count: u64, is_answered: bool) {
-    REVIEWS.add(count, &[KeyValue::new("result", if is_answered { "answered" } else { "failed" })]);
+pub(crate) fn reviewed(count: u64, has_response: bool) {
+    REVIEWS.add(count, &[KeyValue::new("result", if has_response { "answered" } else { "failed" })]);
 }
 
 /// Counts a connection that was refused or failed before its first call. `why` is `places`, `handshake`, `timeout` or

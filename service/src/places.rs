@@ -13,24 +13,24 @@ const MOST: usize = 4096;
 
 /// Places for connections. Clones share the same places.
 #[derive(Debug, Clone)]
-pub(crate) struct Places(Arc<Inner>);
+pub(crate) struct Places(Arc<ConnectionLimiter>);
 
 #[derive(Debug)]
-struct Inner {
+struct ConnectionLimiter {
     most: usize,
     most_per_peer: usize,
-    taken: Mutex<Taken>,
+    taken: Mutex<ConnectionCounts>,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct ConnectionCounts {
     all: usize,
     by_peer: HashMap<IpAddr, usize>,
 }
 
 /// Place of one connection; free again when dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct ConnectionSlot {
     places: Places,
     peer: IpAddr,
 }
@@ -51,11 +51,11 @@ impl Places {
         let files = getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files).ok());
         let most = most.unwrap_or_else(|| files.map_or(MOST, |files| MOST.min(files / 2))).max(1);
         let most_per_peer = most_per_peer.unwrap_or(most / 2).clamp(1, most);
-        Self(Arc::new(Inner { most, most_per_peer, taken: Mutex::default() }))
+        Self(Arc::new(ConnectionLimiter { most, most_per_peer, taken: Mutex::default() }))
     }
 
     /// Takes a place for a connection from `peer`.
-    pub(crate) fn take(&self, peer: IpAddr) -> Result<Place, Full> {
+    pub(crate) fn take(&self, peer: IpAddr) -> Result<ConnectionSlot, Full> {
         let peer = who(peer);
         let mut taken = self.taken();
         if taken.all >= self.0.most {
@@ -67,10 +67,10 @@ impl Places {
         }
         *of_peer += 1;
         taken.all += 1;
-        Ok(Place { places: self.clone(), peer })
+        Ok(ConnectionSlot { places: self.clone(), peer })
     }
 
-    fn taken(&self) -> MutexGuard<'_, Taken> {
+    fn taken(&self) -> MutexGuard<'_, ConnectionCounts> {
         self.0.taken.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
@@ -83,7 +83,7 @@ fn who(address: IpAddr) -> IpAddr {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let mut taken = self.places.taken();
         taken.all -= 1;
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn default_leaves_files_for_other_uses() {
-        let Inner { most, most_per_peer, .. } = *Places::new(None, None).0;
+        let ConnectionLimiter { most, most_per_peer, .. } = *Places::new(None, None).0;
         assert!((1..=MOST).contains(&most) && most_per_peer <= most.div_ceil(2), "{most} {most_per_peer}");
     }
 }

@@ -31,10 +31,10 @@ const ALWAYS: usize = 4 * 1024;
 
 /// Counter of the received bytes of a request. Stored in the extensions of the request.
 #[derive(Debug, Clone)]
-pub struct Received(Arc<Inner>);
+pub struct Received(Arc<ReceivedState>);
 
 #[derive(Debug)]
-struct Inner {
+struct ReceivedState {
     share: Mutex<Share>,
     /// Whether the request was received completely.
     ended: AtomicBool,
@@ -43,7 +43,7 @@ struct Inner {
 impl Received {
     /// Wraps the request so that its bytes are counted in `share`.
     pub(crate) fn count(request: Request<Body>, share: Share) -> (Request<Body>, Self) {
-        let received = Self(Arc::new(Inner { share: Mutex::new(share), ended: AtomicBool::new(false) }));
+        let received = Self(Arc::new(ReceivedState { share: Mutex::new(share), ended: AtomicBool::new(false) }));
         let mut request = request.map(|inner| {
             received.0.ended.store(inner.is_end_stream(), Ordering::Relaxed);
             Body::new(CountedBody { inner, received: received.clone() })

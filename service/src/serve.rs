@@ -28,7 +28,7 @@ use crate::{
     budget::Budget,
     config::{self, ServeArgs},
     connection::{self, Bounds},
-    guard::{GuardLayer, Watch},
+    guard::{GuardLayer, GuardState},
     shutdown::{LAST_WORDS, Shutdown},
     status::chain,
     tls,
@@ -185,7 +185,7 @@ impl Server {
         routes.add_service(reflection(&services).build_v1().map_err(Error::Reflection)?);
         routes.add_service(reflection(&services).build_v1alpha().map_err(Error::Reflection)?);
 
-        let watch = Arc::new(Watch {
+        let watch = Arc::new(GuardState {
             services,
             parent_later,
             to_the_end,
@@ -212,7 +212,7 @@ impl Server {
         crate::metrics::set_serving(true);
         tracing::info!(%address, tls = tls.is_some(), "listening");
         let serving = connection::serve(listener, tls, service, bounds, watch.closing.clone());
-        Drain { watch, health, tasks, grace: args.grace_period() }.conduct(serving).await
+        Drain { watch, health, tasks, grace: args.grace_period() }.run(serving).await
     }
 }
 
@@ -231,7 +231,7 @@ fn reflection<'a>(services: &[&'static str]) -> tonic_reflection::server::Builde
 
 /// State needed for a drain.
 struct Drain {
-    watch: Arc<Watch>,
+    watch: Arc<GuardState>,
     health: HealthReporter,
     tasks: TaskTracker,
     grace: Duration,
@@ -239,7 +239,7 @@ struct Drain {
 
 impl Drain {
     /// Runs `server` until it is drained.
-    async fn conduct(self, server: impl Future<Output = ()>) -> Result<Drained, Error> {
+    async fn run(self, server: impl Future<Output = ()>) -> Result<Drained, Error> {
         tokio::pin!(server);
         let drained = tokio::select! {
             // First, because an unexpected end is an error in any case.

@@ -18,10 +18,10 @@ use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
 use tracing::{Instrument, Span, field::Empty};
 
-use crate::{attributes, guard::Watch, metrics, rpc, telemetry};
+use crate::{attributes, guard::GuardState, metrics, rpc, telemetry};
 
 #[derive(Debug, Clone)]
-pub(crate) struct TraceLayer(pub(crate) Arc<Watch>);
+pub(crate) struct TraceLayer(pub(crate) Arc<GuardState>);
 
 impl<S> Layer<S> for TraceLayer {
     type Service = Trace<S>;
@@ -34,7 +34,7 @@ impl<S> Layer<S> for TraceLayer {
 #[derive(Debug, Clone)]
 pub(crate) struct Trace<S> {
     inner: S,
-    watch: Arc<Watch>,
+    watch: Arc<GuardState>,
 }
 
 impl<S> Service<Request<Body>> for Trace<S>
@@ -66,21 +66,21 @@ where
             Some((service, _)) if self.watch.lacks_rule(path) => format!("/{service}/"),
             _ => path.to_owned(),
         };
-        let mut record = Record { span: span.clone(), path, began: Instant::now(), code: None };
+        let mut record = CallRecorder { span: span.clone(), path, began: Instant::now(), code: None };
         if !has_parent && self.watch.names_parent_later(request.uri().path()) {
             // A span's parent cannot be changed once it was entered, so the handler gets this one unentered.
             request.extensions_mut().insert(Unparented(span.clone()));
-            let answer = self.inner.call(request);
+            let response_future = self.inner.call(request);
             return Box::pin(async move {
-                let response = answer.await?;
+                let response = response_future.await?;
                 record.read(response.headers());
                 Ok(response.map(|inner| Body::new(TracedBody { inner, record, entered: false })))
             });
         }
-        let answer = span.in_scope(|| self.inner.call(request));
+        let response_future = span.in_scope(|| self.inner.call(request));
         Box::pin(
             async move {
-                let response = answer.await?;
+                let response = response_future.await?;
                 record.read(response.headers());
                 Ok(response.map(|inner| Body::new(TracedBody { inner, record, entered: true })))
             }
@@ -113,20 +113,20 @@ fn span_for(request: &Request<Body>) -> Span {
 }
 
 /// Records the status of a call in its span and in the metrics when dropped, however the call ends.
-struct Record {
+struct CallRecorder {
     span: Span,
     path: String,
     began: Instant,
     code: Option<Code>,
 }
 
-impl Record {
+impl CallRecorder {
     fn read(&mut self, headers: &HeaderMap) {
         self.code = self.code.or_else(|| rpc::code_of(headers));
     }
 }
 
-impl Drop for Record {
+impl Drop for CallRecorder {
     fn drop(&mut self) {
         // No status was sent: the caller disconnected, or its deadline passed.
         let code = self.code.unwrap_or(Code::Cancelled);
@@ -155,7 +155,7 @@ fn is_our_fault(code: Code) -> bool {
 
 struct TracedBody {
     inner: Body,
-    record: Record,
+    record: CallRecorder,
     /// Whether the span was entered before. If not, its parent can still change.
     entered: bool,
 }

@@ -125,8 +125,8 @@ async fn a_call_that_is_our_fault_is_an_error_in_its_span() {
         (traced(4), "refuse in the stream", 15, true),
     ] {
         let request = with_traceparent(what, &format!("00-{trace}-b7ad6b7169203331-01"));
-        if let Ok(answer) = client.plan(request).await {
-            drained(answer.into_inner()).await;
+        if let Ok(response) = client.plan(request).await {
+            drained(response.into_inner()).await;
         }
         let server = span(|span| span.span_context.trace_id().to_string() == trace).await;
         assert_eq!(attribute(&server, attributes::RPC_GRPC_STATUS_CODE), Some(code.into()), "{what}");

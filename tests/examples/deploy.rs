@@ -22,15 +22,15 @@ async fn main() -> anyhow::Result<()> {
     let mut plan = planner.plan(request).await?.into_inner();
 
     let mut parts = Vec::new();
-    while let Some(answer) = plan.message().await? {
-        if let Some(plan_response::Part::Encoded(part)) = answer.part {
+    while let Some(response) = plan.message().await? {
+        if let Some(plan_response::Part::Encoded(part)) = response.part {
             parts.push(ExecuteRequest { part: Some(execute_request::Part::Encoded(part)) });
         }
     }
 
     let mut events = executor.execute(stream::iter(parts)).await?.into_inner();
-    while let Some(answer) = events.message().await? {
-        match answer.event {
+    while let Some(response) = events.message().await? {
+        match response.event {
             Some(Event::StepStarted(started)) => println!("{} starts", started.component),
             Some(Event::Summary(summary)) => {
                 summary.rows.iter().for_each(|row| println!("{}: {:?} {}", row.component, row.outcome(), row.because));

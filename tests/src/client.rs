@@ -142,8 +142,8 @@ impl Client {
 
     /// Calls Plan and collects the parts of the plan.
     pub async fn plan(&self, request: PlanRequest) -> Result<PlanParts, Status> {
-        let answer = self.planner().plan(self.request(request)).await?;
-        PlanParts::collect(answer.into_inner()).await
+        let response = self.planner().plan(self.request(request)).await?;
+        PlanParts::collect(response.into_inner()).await
     }
 
     /// Calls Execute with a whole plan and access to its clusters. The stream stays open for a cancel.
@@ -166,8 +166,8 @@ impl Client {
     pub async fn compare(&self, plan: PlanParts, access: Vec<ClusterAccess>) -> Result<Outcome, Status> {
         let parts = parts(plan, access.into_iter().map(Part::Cluster));
         let parts = stream::iter(parts.into_iter().map(|part| ExecuteRequest { part: Some(part) }));
-        let answer = self.executor().compare(self.request(parts)).await?;
-        Execution { messages: None, events: answer.into_inner(), sequence: 0 }.finish().await
+        let response = self.executor().compare(self.request(parts)).await?;
+        Execution { messages: None, events: response.into_inner(), sequence: 0 }.finish().await
     }
 
     /// Calls Execute with any parts, valid or not. More can be [sent](Execution::send) later.
@@ -175,8 +175,8 @@ impl Client {
         let (messages, later) = mpsc::channel(16);
         let first = stream::iter(parts.into_iter().map(|part| ExecuteRequest { part: Some(part) }));
         let later = stream::unfold(later, |mut later| async move { later.recv().await.map(|next| (next, later)) });
-        let answer = self.executor().execute(self.request(first.chain(later))).await?;
-        Ok(Execution { messages: Some(messages), events: answer.into_inner(), sequence: 0 })
+        let response = self.executor().execute(self.request(first.chain(later))).await?;
+        Ok(Execution { messages: Some(messages), events: response.into_inner(), sequence: 0 })
     }
 
     /// Plans, executes, and reads all events.
@@ -199,8 +199,8 @@ impl Client {
             })
         });
         let parts = access.chain(plan).map(|part| ExecuteRequest { part: Some(part) });
-        let answer = self.executor().execute(self.request(parts)).await?;
-        Ok(Execution { messages: None, events: answer.into_inner(), sequence: 0 })
+        let response = self.executor().execute(self.request(parts)).await?;
+        Ok(Execution { messages: None, events: response.into_inner(), sequence: 0 })
     }
 
     /// Returns the generated client of the executor, for calls such as `ListRuns`.

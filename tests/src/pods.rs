@@ -38,24 +38,28 @@ async fn watch(pods: &Api<Pod>, crashes: &mut JoinSet<kube::Result<()>>) -> kube
         let WatchEvent::Added(pod) = event else { continue };
         let spec = pod.spec.clone().unwrap_or_default();
         let pods = pods.clone();
-        let has_tag =
-            |tag: &str| spec.containers.first().and_then(|it| it.image.as_ref()).is_some_and(|it| it.ends_with(tag));
+        let has_tag = |tag: &str| {
+            spec.containers
+                .first()
+                .and_then(|container| container.image.as_ref())
+                .is_some_and(|image| image.ends_with(tag))
+        };
         match (spec.restart_policy.as_deref(), has_tag(":fails")) {
-            (Some("Never"), fails) => mark(&pods, &pod, if fails { "Failed" } else { "Succeeded" }, 0).await?,
-            (_, false) => mark(&pods, &pod, "Running", 0).await?,
+            (Some("Never"), fails) => set_status(&pods, &pod, if fails { "Failed" } else { "Succeeded" }, 0).await?,
+            (_, false) => set_status(&pods, &pod, "Running", 0).await?,
             (_, true) => {}
         }
         if has_tag(":crashes") {
             crashes.spawn(async move {
                 tokio::time::sleep(CRASHES_AFTER).await;
-                mark(&pods, &pod, "Running", 1).await
+                set_status(&pods, &pod, "Running", 1).await
             });
         }
     }
     Ok(())
 }
 
-async fn mark(pods: &Api<Pod>, pod: &Pod, phase: &str, restarts: u32) -> kube::Result<()> {
+async fn set_status(pods: &Api<Pod>, pod: &Pod, phase: &str, restarts: u32) -> kube::Result<()> {
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let containers: Vec<_> = containers
         .map(|one| json!({"name": one.name, "image": one.image, "ready": true, "restartCount": restarts, "state": {"running": {}}}))

@@ -61,7 +61,7 @@ impl Program {
 }
 
 /// Name of the bare loop that Switchyard is compared with.
-const FLOOR: &str = "floor";
+const BASELINE: &str = "floor";
 
 /// Name of the Rust client in `tests/clients`.
 const EXAMPLE: &str = "client";
@@ -70,7 +70,7 @@ const EXAMPLE: &str = "client";
 const COMMAND: &str = "switchyard";
 
 /// Cargo's arguments for these. They are built along with the programs, since a second build could select other features.
-const HELPERS: &[&str] = &["--bin", FLOOR, "--example", EXAMPLE, "-p", "switchyard-cli", "--bin", COMMAND];
+const HELPERS: &[&str] = &["--bin", BASELINE, "--example", EXAMPLE, "-p", "switchyard-cli", "--bin", COMMAND];
 
 /// The same without the programs that only tests and benchmarks need.
 const ONLY_COMMAND: &[&str] = &["-p", "switchyard-cli", "--bin", COMMAND];
@@ -92,11 +92,11 @@ pub async fn command() -> anyhow::Result<PathBuf> {
 }
 
 /// Returns the path of the bare loop, which is built with the programs.
-pub async fn floor() -> anyhow::Result<PathBuf> {
-    built(FLOOR, HELPERS).await
+pub async fn baseline() -> anyhow::Result<PathBuf> {
+    built(BASELINE, HELPERS).await
 }
 
-/// Builds planner, executor and the command, for a process that calls neither [`example`] nor [`floor`]. Returns the path of the
+/// Builds planner, executor and the command, for a process that calls neither [`example`] nor [`baseline`]. Returns the path of the
 /// command.
 pub async fn build_product() -> anyhow::Result<PathBuf> {
     for program in [Program::Planner, Program::Executor] {

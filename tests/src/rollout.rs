@@ -10,7 +10,7 @@ use tonic::{Code, Status};
 use crate::client::Client;
 
 /// Time for which lost connections are tried again.
-const PATIENCE: Duration = Duration::from_secs(90);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Plans with a fleet file, and returns the responses as the parts of StartRollout.
 pub async fn plan(client: &Client, request: v1::PlanRequest, fleet: &str) -> Result<Vec<Part>, Status> {
@@ -18,10 +18,10 @@ pub async fn plan(client: &Client, request: v1::PlanRequest, fleet: &str) -> Res
     let fleet = Some(v1::FleetInput { source: Some(v1::fleet_input::Source::File(file)), values_applied: false });
     let responses: Vec<_> =
         client.planner().plan(v1::PlanRequest { fleet, ..request }).await?.into_inner().try_collect().await?;
-    let part = |it: &v1::PlanResponse| v1::StartRolloutRequest::decode(&*it.encode_to_vec()).ok()?.part;
+    let part = |response: &v1::PlanResponse| v1::StartRolloutRequest::decode(&*response.encode_to_vec()).ok()?.part;
     responses
         .iter()
-        .map(|it| part(it).ok_or_else(|| Status::internal("a response of Plan is no part of a rollout")))
+        .map(|response| part(response).ok_or_else(|| Status::internal("a response of Plan is no part of a rollout")))
         .collect()
 }
 
@@ -48,7 +48,7 @@ impl Rollout {
     pub async fn until(&mut self, mut wanted: impl FnMut(&v1::WatchRolloutResponse) -> bool) -> Result<bool, Status> {
         let mut last = Instant::now();
         loop {
-            let after_sequence = self.events.last().map_or(0, |it| it.sequence);
+            let after_sequence = self.events.last().map_or(0, |response| response.sequence);
             let reading = async {
                 let request = v1::WatchRolloutRequest { rollout_id: self.id.clone(), after_sequence };
                 let mut events = self.client.rollouts().watch_rollout(request).await?.into_inner();
@@ -63,7 +63,7 @@ impl Rollout {
             };
             let lost = [Code::Unavailable, Code::Unknown, Code::Cancelled, Code::Internal];
             match reading.await {
-                Err(status) if lost.contains(&status.code()) && last.elapsed() < PATIENCE => {
+                Err(status) if lost.contains(&status.code()) && last.elapsed() < RETRY_TIMEOUT => {
                     tokio::time::sleep(Duration::from_millis(100)).await
                 }
                 ended => return ended,
@@ -73,8 +73,10 @@ impl Rollout {
 
     /// Reads further events until the rollout ends or waits for a person, and returns its state.
     pub async fn rest(&mut self) -> Result<v1::GetRolloutResponse, Status> {
-        self.until(|it| matches!(&it.event, Some(v1::watch_rollout_response::Event::Rollout(info)) if !info.busy))
-            .await?;
+        self.until(
+            |response| matches!(&response.event, Some(v1::watch_rollout_response::Event::Rollout(info)) if !info.busy),
+        )
+        .await?;
         Ok(self
             .client
             .rollouts()

@@ -86,8 +86,8 @@ impl<'a> Tenants<'a> {
 
     /// Returns a new token for these audiences. Without any, it is for the API server.
     pub async fn token(&self, tenant: &Tenant, audiences: &[&str]) -> anyhow::Result<String> {
-        let answer = self.post(&format!("{}/token", tenant.path), &json!({"spec": {"audiences": audiences}})).await?;
-        Ok(answer["status"]["token"].as_str().context("the API server returned no token")?.to_owned())
+        let response = self.post(&format!("{}/token", tenant.path), &json!({"spec": {"audiences": audiences}})).await?;
+        Ok(response["status"]["token"].as_str().context("the API server returned no token")?.to_owned())
     }
 
     /// Returns the tenant's token as if it had been issued earlier. Tokens last an hour, and no API server issues one for

@@ -13,7 +13,7 @@ use serde_json::json;
 /// Id of the design in the marks of all objects.
 const DESIGN: &str = "7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d0ff";
 /// Label selector for the marked objects.
-const MARKED: &str = "design.meshery.io/id=7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d0ff";
+const OWNERSHIP_SELECTOR: &str = "design.meshery.io/id=7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d0ff";
 
 /// Shape of the dependencies between components.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,7 +132,7 @@ impl Work {
 
     /// Checks that the cluster has all objects, with the right content.
     pub async fn verify(&self, client: &Client) -> anyhow::Result<()> {
-        let there = self.api(client).list(&ListParams::default().labels(MARKED)).await?.items;
+        let there = self.api(client).list(&ListParams::default().labels(OWNERSHIP_SELECTOR)).await?.items;
         let namespace = &self.namespace;
         ensure!(there.len() == self.objects, "{namespace} holds {} of {} objects", there.len(), self.objects);
         for object in &there {
@@ -145,8 +145,8 @@ impl Work {
     /// Removes the objects. The namespace stays, because removing it needs a controller manager.
     pub async fn clear(&self, client: &Client) -> anyhow::Result<()> {
         let nothing = DeleteParams::default();
-        self.api(client).delete_collection(&nothing, &ListParams::default().labels(MARKED)).await?;
-        let left = self.api(client).list_metadata(&ListParams::default().labels(MARKED)).await?.items.len();
+        self.api(client).delete_collection(&nothing, &ListParams::default().labels(OWNERSHIP_SELECTOR)).await?;
+        let left = self.api(client).list_metadata(&ListParams::default().labels(OWNERSHIP_SELECTOR)).await?.items.len();
         ensure!(left == 0, "{} still holds {left} objects", self.namespace);
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::{fmt, path::PathBuf};
 
 #[derive(Clone, Default, PartialEq, Eq, clap::Args)]
 #[group(id = "chart-flags")]
-pub(crate) struct Chart {
+pub(crate) struct ChartArgs {
     /// Helm chart, rendered for each cluster: a folder, an archive, a URL, oci://… or REPOSITORY/NAME
     #[arg(long = "chart", value_name = "CHART", conflicts_with = "kustomize")]
     pub(crate) reference: Option<PathBuf>,
@@ -112,7 +112,7 @@ pub(crate) struct Offline {
     pub(crate) api_versions: Vec<String>,
 }
 
-impl Chart {
+impl ChartArgs {
     pub(crate) fn has_values(&self) -> bool {
         let settings = [&self.set, &self.set_string, &self.set_file, &self.set_json, &self.set_literal];
         !self.values.is_empty() || settings.iter().any(|lines| !lines.is_empty())
@@ -148,9 +148,9 @@ impl Offline {
     }
 }
 
-impl fmt::Debug for Chart {
+impl fmt::Debug for ChartArgs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Values and URLs may hold passwords.
-        f.debug_struct("Chart").finish_non_exhaustive()
+        f.debug_struct("ChartArgs").finish_non_exhaustive()
     }
 }

@@ -3,7 +3,7 @@
 use clap::ArgMatches;
 use switchyard_proto::v1;
 
-use super::{Apply, Command, OnFailure, Run, given_flags, pair, step_timeout};
+use super::{Apply, Command, OnFailureArg, RunArgs, given_flags, pair, step_timeout};
 
 /// The ids of the flags that name files or a chart.
 const INPUT: [&str; 3] = ["files", "kustomize", "reference"];
@@ -49,7 +49,7 @@ pub(super) fn check_flags_without_files(command: &Command, matches: &ArgMatches)
     Ok(())
 }
 
-impl Run {
+impl RunArgs {
     /// Returns the options for a run of a revision. It `is_repair` if the revision has been deployed in full; if not, the run goes on
     /// where the last one has failed, with its hooks.
     pub(crate) fn for_current_revision(&self, apply: &Apply, is_repair: bool) -> v1::StoredPlan {
@@ -64,7 +64,7 @@ impl Run {
             prune: if self.prune { v1::Prune::Delete } else { v1::Prune::Report }.into(),
             prune_at_most: Some(self.prune_at_most.unwrap_or_default()),
             wait: Some(apply.wait),
-            on_failure: OnFailure::option(self.on_failure.unwrap_or_default()).into(),
+            on_failure: OnFailureArg::option(self.on_failure.unwrap_or_default()).into(),
             on_disconnect: self.on_disconnect.option(&self.executor).into(),
             keep_crds_in_use: Some(true),
             report_diff: Some(false),

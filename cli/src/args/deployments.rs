@@ -46,7 +46,7 @@ pub(crate) struct List {
 
 /// One deployment, on any number of clusters.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Named {
+pub(crate) struct DeploymentArgs {
     /// Name of the deployment; or the id of its Meshery design
     #[arg(value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     deployment: Option<String>,
@@ -60,7 +60,7 @@ pub(crate) struct Named {
     pub(crate) clusters: Clusters,
 }
 
-impl Named {
+impl DeploymentArgs {
     pub(crate) fn name(&self) -> &str {
         self.deployment.as_deref().or(self.name.as_deref()).unwrap_or_default()
     }

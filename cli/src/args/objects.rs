@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use super::{Credentials, Input, Name, Offline, Project};
+use super::{Credentials, Input, Name, Offline, ProjectArgs};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Render {
     #[command(flatten)]
     pub(crate) input: Input,
     #[command(flatten)]
-    pub(crate) project: Project,
+    pub(crate) project: ProjectArgs,
     /// Render a chart as an install, without contacting a cluster; --kube-version and --api-versions imply it
     #[arg(long)]
     pub(crate) offline: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Render {
 pub(crate) struct Get {
     /// What to print
     #[arg(value_enum, requires = "deployment-name")]
-    pub(crate) what: Content,
+    pub(crate) what: ContentArg,
     #[command(flatten)]
     pub(crate) name: Name,
     /// Number of the revision [default: the current one]
@@ -61,7 +61,7 @@ pub(crate) struct Get {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Content {
+pub(crate) enum ContentArg {
     /// Its objects and hooks
     #[value(alias = "manifest")]
     Manifests,

@@ -22,7 +22,7 @@ const FOR_ALL_CHARTS: [&str; 6] = ["helm", "from-helm", "reset-values", "offline
 
 #[derive(Debug, Default, clap::Args)]
 #[group(id = "project-flags")]
-pub(crate) struct Project {
+pub(crate) struct ProjectArgs {
     /// File that lists deployments and environments [default: switchyard.yaml, if there is no other input]
     #[arg(long = "project", id = "project", value_name = "FILE")]
     file: Option<PathBuf>,
@@ -46,7 +46,7 @@ pub(crate) struct Selection {
     pub(crate) with_dependents: bool,
 }
 
-impl Project {
+impl ProjectArgs {
     pub(crate) fn file(&self) -> &Path {
         self.file.as_deref().unwrap_or(Path::new(FILE))
     }

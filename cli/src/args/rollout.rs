@@ -2,10 +2,10 @@
 
 use std::{env, path::PathBuf};
 
-use super::{Credentials, Executor, History, Output, RunOutput};
+use super::{Credentials, ExecutorArgs, History, Output, RunOutput};
 
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Rollout {
+pub(crate) enum RolloutSubcommand {
     /// List rollouts, newest first
     #[command(alias = "ls")]
     List {
@@ -23,11 +23,11 @@ pub(crate) enum Rollout {
         output: Output,
     },
     /// Show the stages and clusters of a rollout, and the diffs of a stage that waits for its approval
-    Status(Reading),
+    Status(RolloutRefArgs),
     /// Show the events of a rollout from its start, until it ends or waits for a person
     Watch {
         #[command(flatten)]
-        flags: Reading,
+        flags: RolloutRefArgs,
         /// Go on watching while it waits for a person
         #[arg(long)]
         until_end: bool,
@@ -46,7 +46,7 @@ pub(crate) enum Rollout {
     /// Start no further cluster; runs in progress go on to their end
     Pause {
         #[command(flatten)]
-        flags: Reading,
+        flags: RolloutRefArgs,
         /// Reason, which everybody who can read the rollout sees
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
@@ -96,7 +96,7 @@ pub(crate) struct Abort {
 
 /// For a subcommand that contacts no cluster.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Reading {
+pub(crate) struct RolloutRefArgs {
     /// Id of the rollout, its first characters, or the name of a deployment for its latest rollout
     pub(crate) rollout: String,
     #[command(flatten)]
@@ -113,7 +113,7 @@ pub(crate) struct Steering {
     /// Id of the rollout, its first characters, or the name of a deployment for its latest rollout
     pub(crate) rollout: String,
     #[command(flatten)]
-    pub(crate) executor: Executor,
+    pub(crate) executor: ExecutorArgs,
     #[command(flatten)]
     pub(crate) credentials: Credentials,
     #[command(flatten)]
@@ -137,7 +137,7 @@ impl Webhooks {
     }
 }
 
-impl Rollout {
+impl RolloutSubcommand {
     pub(super) fn is_json(&self) -> bool {
         match self {
             Self::List { output, .. } => output.is_json(),

@@ -17,7 +17,7 @@ use crate::{args, error::Error, program::Pipes};
 const WRITTEN: [&str; 4] = ["charts", "Chart.lock", "requirements.lock", "tmpcharts"];
 
 #[derive(Default, Deserialize)]
-struct Metadata {
+struct ChartDependencies {
     #[serde(default)]
     dependencies: Vec<Dependency>,
 }
@@ -30,7 +30,7 @@ struct Dependency {
 }
 
 fn declared(chart: &Path) -> Vec<Dependency> {
-    let read = |name| read_as_helm::<Metadata>(&fs::read_to_string(chart.join(name)).ok()?);
+    let read = |name| read_as_helm::<ChartDependencies>(&fs::read_to_string(chart.join(name)).ok()?);
     ["Chart.yaml", "requirements.yaml"].into_iter().filter_map(read).flat_map(|file| file.dependencies).collect()
 }
 
@@ -50,7 +50,7 @@ pub(super) fn are_missing(chart: &Path) -> bool {
 }
 
 /// Returns the copy, which is within the folder `into`.
-pub(super) async fn update(helm: &Helm, chart: &Path, flags: &args::Chart, into: &Path) -> Result<PathBuf, Error> {
+pub(super) async fn update(helm: &Helm, chart: &Path, flags: &args::ChartArgs, into: &Path) -> Result<PathBuf, Error> {
     let copy = link(chart, into).map_err(|source| Error::Unreadable { path: chart.to_owned(), source })?;
     let mut update = helm.command();
     update.args(["dependency", "update"]).args(flags.plain_http.then_some("--plain-http")).arg("--").arg(&copy);

@@ -32,7 +32,7 @@ pub(super) struct Fetched {
 
 struct Download<'a> {
     helm: &'a Helm,
-    flags: &'a args::Chart,
+    flags: &'a args::ChartArgs,
     /// As the user has given it.
     reference: String,
     /// Follows "helm cannot".
@@ -41,7 +41,7 @@ struct Download<'a> {
     into: &'a Path,
 }
 
-pub(super) async fn fetch(helm: &Helm, reference: &Path, flags: &args::Chart) -> Result<Fetched, Error> {
+pub(super) async fn fetch(helm: &Helm, reference: &Path, flags: &args::ChartArgs) -> Result<Fetched, Error> {
     let shown = presentable(&reference.to_string_lossy());
     if flags.repo.is_none() && reference.exists() {
         verify(helm, reference, flags, &shown).await?;
@@ -66,7 +66,7 @@ pub(super) async fn fetch(helm: &Helm, reference: &Path, flags: &args::Chart) ->
 }
 
 /// Returns the login of the flags.
-async fn login(flags: &args::Chart) -> Result<Option<Login>, Error> {
+async fn login(flags: &args::ChartArgs) -> Result<Option<Login>, Error> {
     let Some(user) = flags.username.clone() else { return Ok(None) };
     let missing = || {
         Error::Usage(format!(
@@ -81,7 +81,7 @@ async fn login(flags: &args::Chart) -> Result<Option<Login>, Error> {
 }
 
 /// Checks an archive against the `.prov` file beside it, if the flags ask for that.
-async fn verify(helm: &Helm, archive: &Path, flags: &args::Chart, shown: &str) -> Result<(), Error> {
+async fn verify(helm: &Helm, archive: &Path, flags: &args::ChartArgs, shown: &str) -> Result<(), Error> {
     if flags.verify {
         let mut command = helm.command();
         command.arg("verify").args(path_flag("--keyring", &flags.keyring)).arg("--").arg(archive);
@@ -156,7 +156,7 @@ impl Download<'_> {
     }
 
     async fn pull(&self, mut pull: Command, name: &str) -> Result<(), Error> {
-        let args::Chart { version, devel, verify, keyring, plain_http, tls, .. } = self.flags;
+        let args::ChartArgs { version, devel, verify, keyring, plain_http, tls, .. } = self.flags;
         pull.arg("--destination").arg(self.into).args(version.iter().map(|version| format!("--version={version}")));
         for (flag, is_given) in [
             ("--devel", devel),

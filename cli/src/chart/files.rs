@@ -42,7 +42,7 @@ pub(crate) struct Contents {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Metadata {
+struct ChartFileMetadata {
     name: String,
     version: String,
 }
@@ -106,7 +106,8 @@ impl Contents {
             self.has_lookup |= has("lookup");
             self.has_helm_annotation |= has("meta.helm.sh/release-");
         } else if depth == 0 && path.split_once('/').is_some_and(|(_, rest)| rest == FILE) {
-            let Metadata { name, version } = switchyard_executor::embedded::read_as_helm(&text).unwrap_or_default();
+            let ChartFileMetadata { name, version } =
+                switchyard_executor::embedded::read_as_helm(&text).unwrap_or_default();
             if name.len().max(version.len()) <= MAX_APP_VERSION {
                 self.name = name;
                 self.version = version;

@@ -16,7 +16,7 @@ use crate::{
     connect::IN_CLUSTER,
     download,
     error::Error,
-    program::{self, Failure, Pipes},
+    program::{self, Pipes, ProgramFailure},
 };
 
 /// Variables with which helm would use another cluster or identity than the run, or print values.
@@ -86,14 +86,14 @@ impl Helm {
     pub(super) async fn run(&self, helm: &mut Command, pipes: Pipes, purpose: &str) -> Result<Vec<u8>, Error> {
         let _permit = PROCESSES.acquire().await;
         program::output(helm, pipes).await.map_err(|failure| match failure {
-            Failure::Missing => Error::Usage(format!(
+            ProgramFailure::Missing => Error::Usage(format!(
                 "charts are rendered with helm, and {} was not found; {INSTALL}",
                 if self.program == Path::new("helm") { "it".into() } else { self.program.to_string_lossy() }
             )),
-            Failure::Said(said) => {
+            ProgramFailure::Said(said) => {
                 // The warnings before an error quote whole maps of values.
                 let error = said.match_indices("Error: ").find(|(at, _)| *at == 0 || said[..*at].ends_with('\n'));
-                let error = error.map_or(&*said, |(at, mark)| &said[at + mark.len()..]);
+                let error = error.map_or(&*said, |(at, prefix)| &said[at + prefix.len()..]);
                 let error = error.split("\n\nUse --debug flag").next().unwrap_or_default();
                 // Nothing is installed or upgraded, since these are dry runs.
                 let error = error.trim_start_matches("INSTALLATION FAILED: ").trim_start_matches("UPGRADE FAILED: ");

@@ -23,7 +23,7 @@ pub(super) struct Proxy {
     _server: AbortOnDropHandle<()>,
 }
 
-struct Cluster {
+struct ProxiedCluster {
     client: kube::Client,
     apis: BTreeSet<Api>,
     prefix: String,
@@ -34,7 +34,7 @@ impl Proxy {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let prefix = format!("/{}", uuid::Uuid::new_v4().simple());
         let url = format!("http://{}{prefix}", listener.local_addr()?);
-        let cluster = Arc::new(Cluster { client, apis, prefix });
+        let cluster = Arc::new(ProxiedCluster { client, apis, prefix });
         let server = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
@@ -53,7 +53,7 @@ impl Proxy {
     }
 }
 
-impl Cluster {
+impl ProxiedCluster {
     async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, http::Error> {
         let target = request.uri().path_and_query().and_then(|target| target.as_str().strip_prefix(&self.prefix));
         let (status, body) = match target {

@@ -28,7 +28,7 @@ pub(crate) enum Error {
     Failed(String),
 }
 
-pub(crate) struct Record {
+pub(crate) struct ReleaseRecord {
     client: kube::Client,
     collection: String,
     /// The oldest first.
@@ -57,12 +57,12 @@ pub(crate) struct Info {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct StoredChart {
-    pub(crate) metadata: Metadata,
+    pub(crate) metadata: ReleaseChartMetadata,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Metadata {
+pub(crate) struct ReleaseChartMetadata {
     pub(crate) name: String,
     pub(crate) version: String,
 }
@@ -107,7 +107,7 @@ struct Revision {
     object: String,
 }
 
-impl Record {
+impl ReleaseRecord {
     /// Returns `None` if there is no such release, or it was uninstalled. The planner must have accepted both names, since they go
     /// into a URL.
     pub(crate) async fn read(client: &kube::Client, namespace: &str, name: &str) -> Result<Option<Self>, Error> {
@@ -198,9 +198,9 @@ pub(crate) async fn has_unowned_workload(client: &kube::Client, namespace: &str,
     };
     let is_unowned = |object: Value| {
         let metadata = &object["metadata"];
-        let is_marked = metadata["labels"]["design.meshery.io/id"].is_string()
+        let has_owner = metadata["labels"]["design.meshery.io/id"].is_string()
             || metadata["annotations"]["meta.helm.sh/release-name"].is_string();
-        !is_marked && metadata["deletionTimestamp"].is_null()
+        !has_owner && metadata["deletionTimestamp"].is_null()
     };
     let may_have_one = |file: &&File| memchr::memmem::find(&file.content, b"apps/v1").is_some();
     let paths = files.iter().filter(may_have_one).flat_map(|file| yaml::documents(&file.content)).filter_map(path);

@@ -83,7 +83,7 @@ pub(crate) fn digest<'a>(arguments: impl Iterator<Item = &'a Argument>) -> Diges
 
 impl Values {
     /// Takes the flags in the order in which helm applies them.
-    pub(crate) async fn read(flags: &args::Chart, sops: &mut Sops<'_>) -> Result<Self, Error> {
+    pub(crate) async fn read(flags: &args::ChartArgs, sops: &mut Sops<'_>) -> Result<Self, Error> {
         let mut values = Self::default();
         for path in flags.values_files() {
             values.files.push(Argument::read(&path, &flags.tls, sops).await?);
@@ -274,18 +274,18 @@ mod tests {
     use super::*;
     use crate::{render::Screen, sops::WithoutKey};
 
-    async fn read(flags: &args::Chart) -> Result<Values, Error> {
+    async fn read(flags: &args::ChartArgs) -> Result<Values, Error> {
         Values::read(flags, &mut Sops::new(WithoutKey::Fail, &Screen::new())).await
     }
 
     #[tokio::test]
     async fn no_text_is_an_argument_and_the_last_value_of_a_key_counts() {
-        let flags = args::Chart {
+        let flags = args::ChartArgs {
             set_json: vec![r#"j={"a.b":["x,y",1.5]},k="#.into()],
             set: [r"a\.b=canary\,x=y,n=old,list={1,b}", "n=3,list={c}"].map(String::from).into(),
             set_string: vec!["s=7".into()],
             set_literal: vec![r"l=a,b=\c".into()],
-            ..args::Chart::default()
+            ..args::ChartArgs::default()
         };
 
         let values = read(&flags).await.unwrap();
@@ -315,11 +315,11 @@ mod tests {
             let folder = tempfile::tempdir().unwrap();
             let path = folder.path().join("values.yaml");
             std::fs::write(&path, file).unwrap();
-            let flags = args::Chart {
+            let flags = args::ChartArgs {
                 values: vec![path],
                 set: vec![set.into()],
                 set_string: vec![set_string.into()],
-                ..args::Chart::default()
+                ..args::ChartArgs::default()
             };
             let values = read(&flags).await.unwrap();
             digest(values.files().iter().chain(values.settings()))
@@ -330,7 +330,7 @@ mod tests {
         for other in [("a: 2", "b=1", "c=1"), ("a: 1", "b=2", "c=1"), ("a: 1", "b=1", "c=2"), ("a: 1", "b=1", "d=1")] {
             assert_ne!(first, of(other.0, other.1, other.2).await, "{other:?}");
         }
-        let remote = args::Chart { values: vec!["s3://values/a.yaml".into()], ..args::Chart::default() };
+        let remote = args::ChartArgs { values: vec!["s3://values/a.yaml".into()], ..args::ChartArgs::default() };
         assert!(read(&remote).await.unwrap().are_from_a_plugin());
     }
 
@@ -341,7 +341,7 @@ mod tests {
         }
         for line in ["a", "a={", "a=word", "{"] {
             assert!(
-                read(&args::Chart { set_json: vec![line.into()], ..args::Chart::default() }).await.is_err(),
+                read(&args::ChartArgs { set_json: vec![line.into()], ..args::ChartArgs::default() }).await.is_err(),
                 "{line}"
             );
         }

@@ -14,7 +14,7 @@ use crate::{
     approval::Stdin,
     args::{self, Apply, Approval, Remove},
     connect::{self, Executor},
-    deployment::{Calls, ChartSource, Deployment, FromHelm, Source, fleet::Fleet, patches, refuse_releases},
+    deployment::{Calls, ChartSource, Deployment, DeploymentSource, FromHelm, fleet::Fleet, patches, refuse_releases},
     error::{Error, Exit},
     interrupt::interruptible,
     records,
@@ -29,7 +29,7 @@ pub(super) const NOT_WITH_A_SERVER: &str = "helm cannot see the clusters of --ex
 /// Number of revisions that a cluster keeps unless `--history-max` names another, as with Helm.
 pub(super) const HISTORY_MAX: u32 = 10;
 
-pub(super) enum Verb {
+pub(super) enum DeployVerb {
     Diff,
     Deploy(Approval, args::Webhooks),
     Undeploy(Approval),
@@ -38,8 +38,8 @@ pub(super) enum Verb {
 
 /// One of these subcommands. It has the defaults of the flags that it does not take.
 pub(super) struct Subcommand {
-    pub(super) verb: Verb,
-    pub(super) flags: args::Run,
+    pub(super) verb: DeployVerb,
+    pub(super) flags: args::RunArgs,
     pub(super) apply: Apply,
     pub(super) remove: Remove,
 }
@@ -81,7 +81,7 @@ impl Subcommand {
             let session = self.session(&executor, screen, stop);
             match staged {
                 Some(staged) => Box::pin(staged.deploy(&session, origin, report, mode, self.stdin())).await,
-                None => session.conduct(origin, report, mode).await,
+                None => session.run_to_end(origin, report, mode).await,
             }
         };
         let ended = working.await;
@@ -99,12 +99,12 @@ impl Subcommand {
             executor,
             labels: self.flags.labels.clone(),
             format: self.flags.output.format,
-            shows_diff: matches!(&self.verb, Verb::Deploy(approval, _) if approval.show_diff),
+            shows_diff: matches!(&self.verb, DeployVerb::Deploy(approval, _) if approval.show_diff),
             logs: match &self.verb {
-                Verb::Deploy(Approval { logs, .. }, _) | Verb::Undeploy(Approval { logs, .. }) | Verb::Test(logs) => {
-                    *logs
-                }
-                Verb::Diff => args::LogFlags::default(),
+                DeployVerb::Deploy(Approval { logs, .. }, _)
+                | DeployVerb::Undeploy(Approval { logs, .. })
+                | DeployVerb::Test(logs) => *logs,
+                DeployVerb::Diff => args::LogFlags::default(),
             },
             screen,
             stop,
@@ -125,7 +125,7 @@ impl Subcommand {
 
     /// Returns the file of the webhooks that get events of this command.
     pub(super) fn webhooks(&self, rolls_out: bool, screen: &Screen) -> Option<PathBuf> {
-        let Verb::Deploy(_, webhooks) = &self.verb else { return None };
+        let DeployVerb::Deploy(_, webhooks) = &self.verb else { return None };
         if !rolls_out && webhooks.flag.is_some() {
             screen.note(&render::caution(
                 "--webhooks has no effect: only a rollout sends events, and that needs a --fleet with stages",
@@ -135,14 +135,14 @@ impl Subcommand {
     }
 
     pub(super) fn deploys(&self) -> bool {
-        matches!(self.verb, Verb::Deploy(..))
+        matches!(self.verb, DeployVerb::Deploy(..))
     }
 
     pub(super) fn operation(&self) -> Operation {
         match self.verb {
-            Verb::Diff | Verb::Deploy(..) => Operation::Deploy,
-            Verb::Undeploy(_) => Operation::Undeploy,
-            Verb::Test(_) => Operation::Test,
+            DeployVerb::Diff | DeployVerb::Deploy(..) => Operation::Deploy,
+            DeployVerb::Undeploy(_) => Operation::Undeploy,
+            DeployVerb::Test(_) => Operation::Test,
         }
     }
 
@@ -152,13 +152,13 @@ impl Subcommand {
 
     pub(super) fn mode(&self) -> Result<Mode, Error> {
         match &self.verb {
-            Verb::Diff => Ok(Mode::Compare),
-            Verb::Test(_) => Ok(Mode::Run),
-            Verb::Deploy(approval, _) | Verb::Undeploy(approval) => Mode::of(approval, self.stdin()),
+            DeployVerb::Diff => Ok(Mode::Compare),
+            DeployVerb::Test(_) => Ok(Mode::Run),
+            DeployVerb::Deploy(approval, _) | DeployVerb::Undeploy(approval) => Mode::of(approval, self.stdin()),
         }
     }
 
-    async fn source(&self, sops: &mut Sops<'_>) -> Result<Source, Error> {
+    async fn source(&self, sops: &mut Sops<'_>) -> Result<DeploymentSource, Error> {
         let Self { flags, apply, .. } = self;
         let input = &flags.input;
         if crate::chart::named(input)?.is_some() {
@@ -176,23 +176,23 @@ impl Subcommand {
             chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
             chart.from_helm = if apply.from_helm { FromHelm::Required } else { FromHelm::No };
             chart.gives_version = self.deploys() && apply.app_version.is_none();
-            return Ok(Source::Chart(chart));
+            return Ok(DeploymentSource::Chart(chart));
         }
         if apply.from_helm {
             return usage("--from-helm needs the chart of the release; name it with --chart");
         }
         match self.verb {
-            Verb::Undeploy(_) | Verb::Test(_) if input.is_only_a_name() => Ok(Source::Name),
-            Verb::Undeploy(_) if input.is_empty() => usage("name what to undeploy, with --name or -f"),
-            Verb::Test(_) if input.is_empty() => usage("name what to test, with --name or -f"),
-            _ => Source::files(input, sops).await,
+            DeployVerb::Undeploy(_) | DeployVerb::Test(_) if input.is_only_a_name() => Ok(DeploymentSource::Name),
+            DeployVerb::Undeploy(_) if input.is_empty() => usage("name what to undeploy, with --name or -f"),
+            DeployVerb::Test(_) if input.is_empty() => usage("name what to test, with --name or -f"),
+            _ => DeploymentSource::files(input, sops).await,
         }
     }
 
     /// Finds the clusters, and adds the options of the flags.
     async fn deployment<'a>(
         &self,
-        (source, sops): (Source, Sops<'a>),
+        (source, sops): (DeploymentSource, Sops<'a>),
         fleet: Option<Fleet<'a>>,
         executor: &Executor,
         stop: &CancellationToken,
@@ -210,8 +210,8 @@ impl Subcommand {
         }
         let mut request = input.request(clusters, namespace);
         request.set_operation(self.operation());
-        flags.configure(&mut request, apply, remove, matches!(source, Source::Name));
-        if matches!(source, Source::Name) {
+        flags.configure(&mut request, apply, remove, matches!(source, DeploymentSource::Name));
+        if matches!(source, DeploymentSource::Name) {
             let with_chart = interruptible(stop, records::resolve(executor, &mut request)).await?;
             // A takeover that has failed leaves objects that both the release and the deployment have.
             if self.operation() == Operation::Undeploy && !executor.is_server() {

@@ -15,13 +15,13 @@ use crate::{
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
-        drift::{Finding, Found, Verdict},
+        drift::{DriftFinding, DriftResult, DriftVerdict},
         run::Run,
     },
     records,
     render::{self, DriftReport, Screen},
-    revisions::{self, Chosen},
-    run::{self, Call, Method, Source},
+    revisions::{self, ClusterRevision},
+    run::{self, EventSource, Method, RunCall},
     store::Need,
 };
 
@@ -33,16 +33,16 @@ const AT_ONCE_ON_A_SERVER: usize = 4;
 /// Number of clusters, over all comparisons in progress, from which no further one starts.
 const MOST_CLUSTERS: usize = 256;
 
-struct Check<'a> {
+struct DriftCheck<'a> {
     executor: &'a Executor,
-    flags: &'a args::Run,
+    flags: &'a args::RunArgs,
     apply: &'a Apply,
     screen: &'a Screen,
     stop: &'a CancellationToken,
 }
 
 pub(super) async fn run(
-    flags: &args::Run,
+    flags: &args::RunArgs,
     apply: &Apply,
     drift: &Drift,
     screen: &Screen,
@@ -52,13 +52,13 @@ pub(super) async fn run(
     let starting = Executor::start(&flags.executor, &flags.input.credentials, Need::Nothing, None, screen);
     let executor = interruptible(stop, starting).await?;
     executor.keep_connections();
-    let check = Check { executor: &executor, flags, apply, screen, stop };
+    let check = DriftCheck { executor: &executor, flags, apply, screen, stop };
     let checking = screen.reminding(check.all(drift, page), async || "still comparing".into());
     let ended = interruptible(stop, checking).await;
     executor.finish(ended).await
 }
 
-impl Check<'_> {
+impl DriftCheck<'_> {
     async fn all(&self, drift: &Drift, page: Option<ReportFile>) -> Result<Exit, Error> {
         let filter = self.filter(drift).await?;
         let listed = records::list(self.executor, filter.clone()).await?;
@@ -87,7 +87,7 @@ impl Check<'_> {
         others.into_iter().for_each(|finding| report.add(finding));
         let mut held = Vec::new();
         self.compare_all(&comparisons, |chosen, found| {
-            if found.verdict() == Verdict::Unchanged && page.is_none() {
+            if found.verdict() == DriftVerdict::Unchanged && page.is_none() {
                 report.add(finding(chosen, found));
             } else {
                 held.push((chosen, found));
@@ -96,7 +96,7 @@ impl Check<'_> {
         .await?;
         self.drop_outdated(&filter, &mut held).await;
         let written = match (page, &held[..]) {
-            (Some(page), [(_, Found::Compared(events))]) => page.write(&Run::read(&[], events), &Run::default()),
+            (Some(page), [(_, DriftResult::Compared(events))]) => page.write(&Run::read(&[], events), &Run::default()),
             _ => Ok(()),
         };
         held.into_iter().for_each(|(chosen, found)| report.add(finding(chosen, found)));
@@ -128,12 +128,12 @@ impl Check<'_> {
 
     async fn compare_all<'c>(
         &self,
-        comparisons: &'c [Vec<Chosen<'c>>],
-        mut each: impl FnMut(&'c [Chosen<'c>], Found),
+        comparisons: &'c [Vec<ClusterRevision<'c>>],
+        mut each: impl FnMut(&'c [ClusterRevision<'c>], DriftResult),
     ) -> Result<(), Error> {
         let most = if self.executor.is_server() { AT_ONCE_ON_A_SERVER } else { AT_ONCE };
         let widest = comparisons.iter().map(Vec::len).max().unwrap_or(1);
-        let compare = async |chosen: &'c Vec<Chosen<'c>>| (chosen, self.compare(chosen).await);
+        let compare = async |chosen: &'c Vec<ClusterRevision<'c>>| (chosen, self.compare(chosen).await);
         let mut results =
             stream::iter(comparisons).map(compare).buffer_unordered((MOST_CLUSTERS / widest).clamp(1, most));
         let mut without_room = Vec::new();
@@ -150,9 +150,10 @@ impl Check<'_> {
         Ok(())
     }
 
-    async fn compare(&self, chosen: &[Chosen<'_>]) -> Result<Vec<ExecuteResponse>, Error> {
-        let options = self.flags.for_current_revision(self.apply, chosen.iter().all(Chosen::was_deployed_in_full));
-        let call = Call {
+    async fn compare(&self, chosen: &[ClusterRevision<'_>]) -> Result<Vec<ExecuteResponse>, Error> {
+        let options =
+            self.flags.for_current_revision(self.apply, chosen.iter().all(ClusterRevision::was_deployed_in_full));
+        let call = RunCall {
             method: Method::Compare,
             parts: Default::default(),
             stored: Some(revisions::plan(chosen, options).0),
@@ -161,23 +162,25 @@ impl Check<'_> {
             sources: Vec::new(),
         };
         let mut events = Vec::new();
-        run::follow(self.executor, Source::Start(Box::new(call)), (self.screen, self.stop), |event| events.push(event))
-            .await?;
+        run::follow(self.executor, EventSource::Start(Box::new(call)), (self.screen, self.stop), |event| {
+            events.push(event)
+        })
+        .await?;
         Ok(events)
     }
 
     /// One deployment that cannot be compared does not keep the others from it.
-    fn found(&self, result: Result<Vec<ExecuteResponse>, Error>) -> Result<Found, Error> {
+    fn found(&self, result: Result<Vec<ExecuteResponse>, Error>) -> Result<DriftResult, Error> {
         match result {
             _ if self.stop.is_cancelled() => Err(Error::Interrupted),
-            Ok(events) => Ok(Found::Compared(events)),
-            Err(Error::Refused(status)) => Ok(Found::NotCompared(status.message().to_owned())),
-            Err(error) => Ok(Found::NotCompared(error.to_string())),
+            Ok(events) => Ok(DriftResult::Compared(events)),
+            Err(Error::Refused(status)) => Ok(DriftResult::NotCompared(status.message().to_owned())),
+            Err(error) => Ok(DriftResult::NotCompared(error.to_string())),
         }
     }
 
     /// Takes back the differences of deployments that have had a run since they were listed: what that has written is no drift.
-    async fn drop_outdated(&self, filter: &DeploymentFilter, held: &mut [(&[Chosen<'_>], Found)]) {
+    async fn drop_outdated(&self, filter: &DeploymentFilter, held: &mut [(&[ClusterRevision<'_>], DriftResult)]) {
         if held.is_empty() {
             return;
         }
@@ -190,12 +193,13 @@ impl Check<'_> {
             .iter()
             .filter_map(|response| Some((&*response.cluster, &response.deployment.as_ref()?.run_id)))
             .collect();
-        let has_had_a_run = |chosen: &Chosen<'_>| {
+        let has_had_a_run = |chosen: &ClusterRevision<'_>| {
             !unread.contains(chosen.cluster) && !last_runs.contains(&(chosen.cluster, &chosen.deployment.run_id))
         };
         for (chosen, found) in held {
             if chosen.iter().any(has_had_a_run) {
-                *found = Found::NotCompared("a run has worked on it during the comparison; compare it again".into());
+                *found =
+                    DriftResult::NotCompared("a run has worked on it during the comparison; compare it again".into());
             }
         }
     }
@@ -205,30 +209,30 @@ impl Check<'_> {
 fn sort<'a>(
     listed: &'a [ListDeploymentsResponse],
     filter: &DeploymentFilter,
-) -> (Vec<Vec<Chosen<'a>>>, Vec<Finding<'a>>) {
+) -> (Vec<Vec<ClusterRevision<'a>>>, Vec<DriftFinding<'a>>) {
     let mut comparisons = BTreeMap::<_, Vec<_>>::new();
-    let mut not_compared = BTreeMap::<_, Finding<'a>>::new();
+    let mut not_compared = BTreeMap::<_, DriftFinding<'a>>::new();
     let mut findings = Vec::new();
     let mut accounted_for = HashSet::new();
     let mut any = None::<&Deployment>;
     for ListDeploymentsResponse { cluster, deployment, error, .. } in listed {
         match deployment {
             None if error.is_empty() => continue,
-            None => findings.push(Finding {
+            None => findings.push(DriftFinding {
                 deployment: None,
                 clusters: vec![cluster.clone()],
-                found: Found::NotCompared(error.clone()),
+                found: DriftResult::NotCompared(error.clone()),
             }),
             // Only objects that were kept are left of it.
             Some(deployment) if deployment.state() == DeploymentState::Undeployed => continue,
             Some(deployment) => {
                 any = Some(deployment);
                 let key = (&deployment.design_id, &deployment.namespace, &deployment.default_namespace);
-                match Chosen::current(cluster, deployment) {
+                match ClusterRevision::current(cluster, deployment) {
                     Ok(chosen) => comparisons.entry(key).or_default().push(chosen),
                     Err(why) => {
-                        let found = Found::NotCompared(format!("it {why}"));
-                        let new = Finding { deployment: Some(deployment), clusters: Vec::new(), found };
+                        let found = DriftResult::NotCompared(format!("it {why}"));
+                        let new = DriftFinding { deployment: Some(deployment), clusters: Vec::new(), found };
                         not_compared.entry((key, why)).or_insert(new).clusters.push(cluster.clone());
                     }
                 }
@@ -239,12 +243,12 @@ fn sort<'a>(
     findings.extend(not_compared.into_values());
     let lacking: Vec<_> = filter.clusters.iter().filter(|cluster| !accounted_for.contains(cluster)).cloned().collect();
     if !filter.name.is_empty() && any.is_some() && !lacking.is_empty() {
-        findings.push(Finding { deployment: any, clusters: lacking, found: Found::NotDeployed });
+        findings.push(DriftFinding { deployment: any, clusters: lacking, found: DriftResult::NotDeployed });
     }
     (comparisons.into_values().collect(), findings)
 }
 
-fn finding<'a>(chosen: &[Chosen<'a>], found: Found) -> Finding<'a> {
+fn finding<'a>(chosen: &[ClusterRevision<'a>], found: DriftResult) -> DriftFinding<'a> {
     let clusters = chosen.iter().map(|chosen| chosen.cluster.to_owned()).collect();
-    Finding { deployment: Some(chosen[0].deployment), clusters, found }
+    DriftFinding { deployment: Some(chosen[0].deployment), clusters, found }
 }

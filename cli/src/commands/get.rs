@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use crate::{
-    args::{Content, Get},
+    args::{ContentArg, Get},
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -39,7 +39,7 @@ async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit
     let request = v1::GetRevisionRequest {
         revision: Some(records::stored_revision(deployment, number, filter.clusters.clone())),
         show_secrets: flags.output.show_secrets,
-        without_objects: flags.what != Content::Manifests,
+        without_objects: flags.what != ContentArg::Manifests,
     };
     let (source, manifests) = records::revision(executor, request).await.map_err(|status| match status.code() {
         Code::Unimplemented => {
@@ -50,15 +50,15 @@ async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit
     let is_json = flags.output.is_json();
     let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_else(|_| json!({}));
     match (flags.what, source.chart) {
-        (Content::Manifests, _) => {
+        (ContentArg::Manifests, _) => {
             manifests.iter().for_each(|manifest| screen.result(&objects::object(&parse(manifest), is_json)))
         }
-        (Content::Values, Some(chart)) => screen.result(&objects::values(&parse(&chart.values), is_json)),
-        (Content::Notes, Some(chart)) if chart.notes.trim().is_empty() && !is_json => {
+        (ContentArg::Values, Some(chart)) => screen.result(&objects::values(&parse(&chart.values), is_json)),
+        (ContentArg::Notes, Some(chart)) if chart.notes.trim().is_empty() && !is_json => {
             screen.say("the chart has no notes")
         }
-        (Content::Notes, Some(chart)) => screen.result(&objects::notes(&chart.notes, is_json)),
-        (Content::Values | Content::Notes, None) => {
+        (ContentArg::Notes, Some(chart)) => screen.result(&objects::notes(&chart.notes, is_json)),
+        (ContentArg::Values | ContentArg::Notes, None) => {
             return Err(Error::NotFound(format!(
                 "revision {number} of {name} has no values and no notes: it is not that of a chart, or an earlier release of Switchyard \
                  has stored it"

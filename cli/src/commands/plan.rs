@@ -10,7 +10,7 @@ use switchyard_proto::{
 use crate::{
     args::{Input, Offline, Output, PlanFormat},
     connect::{self, Executor},
-    deployment::{ChartSource, Deployment, PLACEHOLDER, Source, fleet::Fleet, patches},
+    deployment::{ChartSource, Deployment, DeploymentSource, PLACEHOLDER, fleet::Fleet, patches},
     error::{Error, Exit},
     model::rollout::in_no_stage,
     picture,
@@ -21,14 +21,14 @@ use crate::{
 
 /// What a plan without clusters is for.
 #[derive(Clone, Copy)]
-pub(super) enum Purpose<'a> {
+pub(super) enum PlanPurpose<'a> {
     Validate,
     Plan,
     Render { kubeconfig: Option<&'a Path> },
 }
 
 pub(super) async fn validate(input: &Input, offline: &Offline, output: Output, screen: &Screen) -> Result<Exit, Error> {
-    let (plan, strategy) = planned(input, offline, Purpose::Validate, output.is_json(), screen).await?;
+    let (plan, strategy) = planned(input, offline, PlanPurpose::Validate, output.is_json(), screen).await?;
     if let Some(strategy) = strategy {
         check_stages(&strategy, &plan, screen)?;
     }
@@ -67,7 +67,7 @@ pub(super) fn check_stages(strategy: &v1::Strategy, plan: &Plan, screen: &Screen
 }
 
 pub(super) async fn plan(input: &Input, offline: &Offline, format: PlanFormat, screen: &Screen) -> Result<Exit, Error> {
-    let (plan, strategy) = planned(input, offline, Purpose::Plan, format == PlanFormat::Json, screen).await?;
+    let (plan, strategy) = planned(input, offline, PlanPurpose::Plan, format == PlanFormat::Json, screen).await?;
     if let Some(strategy) = strategy {
         show_stages(strategy, format, screen);
     }
@@ -104,21 +104,21 @@ pub(super) fn show_stages(mut strategy: v1::Strategy, format: PlanFormat, screen
 pub(super) async fn planned(
     input: &Input,
     offline: &Offline,
-    purpose: Purpose<'_>,
+    purpose: PlanPurpose<'_>,
     is_json: bool,
     screen: &Screen,
 ) -> Result<(Plan, Option<v1::Strategy>), Error> {
     let (without_key, kubeconfig) = match purpose {
-        Purpose::Validate | Purpose::Plan => (WithoutKey::UsePlaceholders, None),
-        Purpose::Render { kubeconfig } => (WithoutKey::Fail, kubeconfig),
+        PlanPurpose::Validate | PlanPurpose::Plan => (WithoutKey::UsePlaceholders, None),
+        PlanPurpose::Render { kubeconfig } => (WithoutKey::Fail, kubeconfig),
     };
     let mut sops = Sops::new(without_key, screen);
     let source = match ChartSource::named(input, &mut sops).await? {
-        Some(chart) => Source::Chart(chart),
+        Some(chart) => DeploymentSource::Chart(chart),
         None if offline.describes_cluster() => {
             return Err(Error::Usage("--kube-version and --api-versions need --chart".into()));
         }
-        None => Source::files(input, &mut sops).await?,
+        None => DeploymentSource::files(input, &mut sops).await?,
     };
     let planner = connect::planner(input).await?;
     let fleet = Fleet::read(input, &planner, is_json, screen).await?;
@@ -131,12 +131,12 @@ pub(super) async fn planned(
     let namespace = match &input.namespace {
         Some(namespace) => namespace.clone(),
         // The target of a patch may name the namespace that `deploy` takes from the context.
-        None if fleet.is_some() || !input.patches.is_empty() || matches!(purpose, Purpose::Render { .. }) => {
+        None if fleet.is_some() || !input.patches.is_empty() || matches!(purpose, PlanPurpose::Render { .. }) => {
             namespace_of_context(input, fleet.as_ref(), kubeconfig).await.unwrap_or_default()
         }
         None => String::new(),
     };
-    let check_schemas = matches!(purpose, Purpose::Validate);
+    let check_schemas = matches!(purpose, PlanPurpose::Validate);
     let mut request = PlanRequest { check_schemas, ..input.request(clusters, namespace) };
     patches::add(&mut request, input, &planner, &mut sops).await?;
     let plan =

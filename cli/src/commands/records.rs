@@ -7,7 +7,7 @@ use switchyard_proto::v1::{DeploymentFilter, GetStatusRequest, GetStatusResponse
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    args::{Clusters, List, Named},
+    args::{Clusters, DeploymentArgs, List},
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
@@ -18,18 +18,18 @@ use crate::{
 /// Pause between two reads of `--watch`. It grows with the time that a read takes, so that a large deployment is no load.
 pub(super) const PAUSE: Duration = Duration::from_secs(2);
 
-pub(super) enum Task {
+pub(super) enum RecordsQuery {
     List(List),
-    Status { named: Named, watch: bool },
-    History(Named),
+    Status { named: DeploymentArgs, watch: bool },
+    History(DeploymentArgs),
 }
 
-pub(super) async fn run(task: Task, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(super) async fn run(task: RecordsQuery, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
     let (flags, mut filter) = match &task {
-        Task::List(List { selector, clusters }) => {
+        RecordsQuery::List(List { selector, clusters }) => {
             (clusters, DeploymentFilter { labels: selector.iter().cloned().collect(), ..Default::default() })
         }
-        Task::Status { named, .. } | Task::History(named) => {
+        RecordsQuery::Status { named, .. } | RecordsQuery::History(named) => {
             let name = named.name().to_owned();
             let instance = named.instance.clone();
             (&named.clusters, DeploymentFilter { name, instance, ..Default::default() })
@@ -44,14 +44,14 @@ pub(super) async fn run(task: Task, screen: &Screen, stop: &CancellationToken) -
             executor.contexts(&flags.contexts)?
         };
         match &task {
-            Task::List(_) => list(&executor, filter, flags, screen).await,
-            Task::History(_) => history(&executor, filter, flags, screen).await,
-            Task::Status { watch, .. } => status(&executor, filter, flags, *watch, screen).await,
+            RecordsQuery::List(_) => list(&executor, filter, flags, screen).await,
+            RecordsQuery::History(_) => history(&executor, filter, flags, screen).await,
+            RecordsQuery::Status { watch, .. } => status(&executor, filter, flags, *watch, screen).await,
         }
     };
     let ended = match (interruptible(stop, ended).await, &task) {
         // An interrupt is the usual end of a watch, and needs no message.
-        (Err(Error::Interrupted), Task::Status { watch: true, .. }) => Ok(Exit::Interrupted),
+        (Err(Error::Interrupted), RecordsQuery::Status { watch: true, .. }) => Ok(Exit::Interrupted),
         (ended, _) => ended,
     };
     executor.finish(ended).await

@@ -9,11 +9,11 @@ use switchyard_proto::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::plan::{Purpose, planned};
+use super::plan::{PlanPurpose, planned};
 use crate::{
     args::{ObjectOutput, Render},
     connect::{self, Executor},
-    deployment::{Calls, ChartSource, Deployment, Source, fleet::Fleet, patches},
+    deployment::{Calls, ChartSource, Deployment, DeploymentSource, fleet::Fleet, patches},
     error::{Error, Exit},
     interrupt::interruptible,
     plan::Plan,
@@ -25,7 +25,7 @@ pub(super) async fn run(flags: &Render, screen: &Screen, stop: &CancellationToke
     let Render { input, without_cluster, output, .. } = flags;
     let is_offline = flags.offline || without_cluster.describes_cluster();
     let plan = if is_offline || crate::chart::named(input)?.is_none() {
-        let purpose = Purpose::Render { kubeconfig: flags.kubeconfig.as_deref() };
+        let purpose = PlanPurpose::Render { kubeconfig: flags.kubeconfig.as_deref() };
         interruptible(stop, planned(input, without_cluster, purpose, output.is_json(), screen)).await?.0
     } else {
         let starting = Executor::for_revisions(None, flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref());
@@ -55,9 +55,9 @@ async fn of_chart(
         Some(mut chart) => {
             chart.helm.clone_from(&flags.without_cluster.helm);
             chart.kubeconfig.clone_from(&flags.kubeconfig);
-            Source::Chart(chart)
+            DeploymentSource::Chart(chart)
         }
-        None => Source::files(input, &mut sops).await?,
+        None => DeploymentSource::files(input, &mut sops).await?,
     };
     let planner = connect::planner(input).await?;
     let fleet = Fleet::read(input, &planner, is_json, screen).await?;

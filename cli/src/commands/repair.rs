@@ -18,7 +18,7 @@ use crate::{
     interrupt::interruptible,
     records,
     render::{self, Screen},
-    revisions::{self, Chosen},
+    revisions::{self, ClusterRevision},
     store::Need,
 };
 
@@ -26,7 +26,7 @@ use crate::{
 const OWN_LABELS: &str = "switchyard.dev/";
 
 pub(super) async fn run(
-    flags: &args::Run,
+    flags: &args::RunArgs,
     apply: &Apply,
     approval: &Approval,
     screen: &Screen,
@@ -44,10 +44,10 @@ pub(super) async fn run(
         for cluster in &filter.clusters {
             let deployment = records::only_one(&listed, cluster, &filter)?;
             let refused = |why| Error::Cluster(format!("on cluster {cluster}, {} {why}", filter.name));
-            all.push(Chosen::current(cluster, deployment).map_err(refused)?);
+            all.push(ClusterRevision::current(cluster, deployment).map_err(refused)?);
         }
         all.iter().for_each(|chosen| announce(chosen, screen));
-        let mut options = flags.for_current_revision(apply, all.iter().all(Chosen::was_deployed_in_full));
+        let mut options = flags.for_current_revision(apply, all.iter().all(ClusterRevision::was_deployed_in_full));
         // With the limit that the revision was first deployed with, a repair could delete older ones.
         let kept = all.iter().map(|chosen| chosen.deployment.revisions.len() as u32).max();
         options.history_max = apply.history_max.filter(|most| *most > 0).or(kept);
@@ -61,13 +61,13 @@ pub(super) async fn run(
             screen,
             stop,
         };
-        session.conduct(Origin::Stored(stored, header), report, mode).await
+        session.run_to_end(Origin::Stored(stored, header), report, mode).await
     };
     let ended = working.await;
     executor.finish(ended).await
 }
 
-fn filter(args::Run { input, .. }: &args::Run, executor: &Executor) -> Result<DeploymentFilter, Error> {
+fn filter(args::RunArgs { input, .. }: &args::RunArgs, executor: &Executor) -> Result<DeploymentFilter, Error> {
     Ok(DeploymentFilter {
         clusters: executor.contexts(&input.contexts)?,
         name: input.name.not_empty()?.to_owned(),
@@ -78,7 +78,7 @@ fn filter(args::Run { input, .. }: &args::Run, executor: &Executor) -> Result<De
 }
 
 /// Whoever has only forgotten the files must not believe that a new version is deployed.
-fn announce(chosen: &Chosen<'_>, screen: &Screen) {
+fn announce(chosen: &ClusterRevision<'_>, screen: &Screen) {
     let cluster = chosen.cluster;
     let number = chosen.revision.number;
     screen.say(&format!("{cluster}: no files are named, so revision {number} is deployed again"));
@@ -89,7 +89,7 @@ fn announce(chosen: &Chosen<'_>, screen: &Screen) {
 
 /// Returns the labels that all clusters have of their last run, and those of the flags. Without the former, `diff --all -l` would
 /// no longer find a deployment once it is repaired.
-fn labels(all: &[Chosen<'_>], given: &[(String, String)]) -> Vec<(String, String)> {
+fn labels(all: &[ClusterRevision<'_>], given: &[(String, String)]) -> Vec<(String, String)> {
     let mut labels = BTreeMap::from_iter(all[0].deployment.labels.clone());
     labels.retain(|key, value| {
         let is_of_one_run = key.starts_with(OWN_LABELS) && !key.starts_with(PROJECT_LABEL);

@@ -18,7 +18,7 @@ use crate::{
     model::names::{REVISION, ROLLBACK_TO},
     records,
     render::{self, Screen},
-    revisions::{self, Chosen},
+    revisions::{self, ClusterRevision},
     store::Need,
 };
 
@@ -43,7 +43,7 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
         let shows_diff = flags.approval.show_diff;
         let logs = flags.approval.logs;
         Session { executor: &executor, labels, format, shows_diff, logs, screen, stop }
-            .conduct(origin, report, mode)
+            .run_to_end(origin, report, mode)
             .await
     };
     let ended = ended.await;
@@ -107,7 +107,7 @@ async fn of_revisions(
                 revision.number
             )));
         }
-        all.push(Chosen { cluster, deployment, revision });
+        all.push(ClusterRevision { cluster, deployment, revision });
     }
     let (stored, header) = revisions::plan(&all, flags.stored(String::new()));
     let mut numbers: Vec<_> = all.iter().map(|chosen| chosen.revision.number).collect();

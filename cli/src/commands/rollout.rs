@@ -10,7 +10,7 @@ use switchyard_proto::v1::{self, FailedClusters};
 use switchyard_service::status::ExtendedReason;
 use tokio_util::sync::CancellationToken;
 
-use self::follow::{Approvals, Follower};
+use self::follow::{Approvals, RolloutFollower};
 pub(super) use self::{
     deploy::{RolledOut, Staged},
     report::{Folder, write as write_report},
@@ -18,7 +18,7 @@ pub(super) use self::{
 use super::runs::{ReportFile, page_name};
 use crate::{
     approval::{Stdin, Terminal},
-    args::{Abort, Format, Reading, Rollout, Steering},
+    args::{Abort, Format, RolloutRefArgs, RolloutSubcommand, Steering},
     connect::Executor,
     error::{Error, Exit, reason},
     interrupt::interruptible,
@@ -28,20 +28,20 @@ use crate::{
     store::Need,
 };
 
-pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(super) async fn run(command: RolloutSubcommand, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
     let (name, format) = match &command {
-        Rollout::List { .. } => ("", Format::Text),
-        Rollout::Report { rollout, .. } => (rollout.as_str(), Format::Text),
-        Rollout::Status(flags) | Rollout::Watch { flags, .. } | Rollout::Pause { flags, .. } => {
-            (flags.rollout.as_str(), flags.output.format)
-        }
-        Rollout::Approve { flags, .. } | Rollout::Resume { flags, .. } | Rollout::Abort(Abort { flags, .. }) => {
-            (flags.rollout.as_str(), flags.output.format)
-        }
+        RolloutSubcommand::List { .. } => ("", Format::Text),
+        RolloutSubcommand::Report { rollout, .. } => (rollout.as_str(), Format::Text),
+        RolloutSubcommand::Status(flags)
+        | RolloutSubcommand::Watch { flags, .. }
+        | RolloutSubcommand::Pause { flags, .. } => (flags.rollout.as_str(), flags.output.format),
+        RolloutSubcommand::Approve { flags, .. }
+        | RolloutSubcommand::Resume { flags, .. }
+        | RolloutSubcommand::Abort(Abort { flags, .. }) => (flags.rollout.as_str(), flags.output.format),
     };
     let executor = interruptible(stop, executor_for(&command, screen)).await?;
     let ended = async {
-        if let Rollout::List { name, active, max, output, .. } = &command {
+        if let RolloutSubcommand::List { name, active, max, output, .. } = &command {
             let request = v1::ListRolloutsRequest {
                 name: name.get().unwrap_or_default().to_owned(),
                 open: *active,
@@ -52,7 +52,7 @@ pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationTo
         let id = interruptible(stop, rollout::resolve(&executor, name)).await?;
         let view = match interruptible(stop, rollout::get(&executor, &id, screen)).await {
             Err(Error::Refused(status)) if reason(&status) == Some(ExtendedReason::StoreUnreadable) => {
-                if matches!(command, Rollout::Abort(Abort { keep: true, dry_run: false, .. })) {
+                if matches!(command, RolloutSubcommand::Abort(Abort { keep: true, dry_run: false, .. })) {
                     return abort::unreadable(&executor, id, format, screen).await;
                 }
                 screen.say(&format!("if the key is lost, `switchyard rollout abort --keep {id}` deletes the rollout"));
@@ -60,7 +60,7 @@ pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationTo
             }
             view => view?,
         };
-        act(&command, Follower { executor: &executor, screen, stop, format, view, is_of_deploy: false }).await
+        act(&command, RolloutFollower { executor: &executor, screen, stop, format, view, is_of_deploy: false }).await
     };
     let ended = ended.await;
     executor.send_events(screen).await;
@@ -68,14 +68,20 @@ pub(super) async fn run(command: Rollout, screen: &Screen, stop: &CancellationTo
 }
 
 /// Only the subcommands that let the rollout go on need a kubeconfig.
-async fn executor_for(command: &Rollout, screen: &Screen) -> Result<Executor, Error> {
+async fn executor_for(command: &RolloutSubcommand, screen: &Screen) -> Result<Executor, Error> {
     match command {
-        Rollout::List { history, .. } | Rollout::Report { history, .. } => Executor::history(history, screen).await,
-        Rollout::Status(flags) | Rollout::Watch { flags, .. } | Rollout::Pause { flags, .. } => {
-            let Reading { history, webhooks, .. } = flags;
+        RolloutSubcommand::List { history, .. } | RolloutSubcommand::Report { history, .. } => {
+            Executor::history(history, screen).await
+        }
+        RolloutSubcommand::Status(flags)
+        | RolloutSubcommand::Watch { flags, .. }
+        | RolloutSubcommand::Pause { flags, .. } => {
+            let RolloutRefArgs { history, webhooks, .. } = flags;
             Executor::history_with_webhooks(history, webhooks.file(), screen).await
         }
-        Rollout::Approve { flags, .. } | Rollout::Resume { flags, .. } | Rollout::Abort(Abort { flags, .. }) => {
+        RolloutSubcommand::Approve { flags, .. }
+        | RolloutSubcommand::Resume { flags, .. }
+        | RolloutSubcommand::Abort(Abort { flags, .. }) => {
             let Steering { executor, credentials, webhooks, .. } = flags;
             Executor::start(executor, credentials, Need::History, webhooks.file(), screen).await
         }
@@ -106,24 +112,24 @@ async fn list(
     Ok(Exit::Done)
 }
 
-async fn act(command: &Rollout, mut follower: Follower<'_>) -> Result<Exit, Error> {
+async fn act(command: &RolloutSubcommand, mut follower: RolloutFollower<'_>) -> Result<Exit, Error> {
     let exit = match command {
-        Rollout::Status(_) | Rollout::List { .. } => Exit::Done,
-        Rollout::Report { output, .. } => {
+        RolloutSubcommand::Status(_) | RolloutSubcommand::List { .. } => Exit::Done,
+        RolloutSubcommand::Report { output, .. } => {
             let path = output.clone().unwrap_or_else(|| page_name("rollout", &follower.id()).into());
             report::write(follower.executor, follower.screen, &follower.id(), ReportFile::prepare(&path)?).await?;
             follower.screen.result(&render::remark(&path.display().to_string()));
             return Ok(Exit::Done);
         }
-        Rollout::Watch { until_end, .. } => {
+        RolloutSubcommand::Watch { until_end, .. } => {
             watch(&mut follower, if *until_end { View::has_ended } else { View::is_at_rest }).await?
         }
-        Rollout::Pause { reason, .. } => {
+        RolloutSubcommand::Pause { reason, .. } => {
             follower.pause(reason.clone().unwrap_or_default()).await?;
             follower.refresh().await?;
             Exit::Done
         }
-        Rollout::Approve { digest: None, yes: false, .. } => {
+        RolloutSubcommand::Approve { digest: None, yes: false, .. } => {
             if follower.view.awaited().is_some() {
                 let advice =
                     "there is no terminal to ask; give the --digest that `switchyard rollout status` shows, or --yes";
@@ -131,13 +137,13 @@ async fn act(command: &Rollout, mut follower: Follower<'_>) -> Result<Exit, Erro
                 follower.ask_for_approval(terminal).await?;
             }
             follower.approve(None).await?;
-            follower.conduct(Approvals::Ask(Stdin::Free)).await?
+            follower.follow(Approvals::Ask(Stdin::Free)).await?
         }
-        Rollout::Approve { digest, .. } => {
+        RolloutSubcommand::Approve { digest, .. } => {
             follower.approve(digest.clone()).await?;
-            follower.conduct(Approvals::LeftToOthers).await?
+            follower.follow(Approvals::LeftToOthers).await?
         }
-        Rollout::Resume { retry, skip, .. } => {
+        RolloutSubcommand::Resume { retry, skip, .. } => {
             let failed = if *retry {
                 FailedClusters::Retry
             } else if *skip {
@@ -146,19 +152,19 @@ async fn act(command: &Rollout, mut follower: Follower<'_>) -> Result<Exit, Erro
                 FailedClusters::Unspecified
             };
             follower.resume(failed).await?;
-            follower.conduct(Approvals::Ask(Stdin::Free)).await?
+            follower.follow(Approvals::Ask(Stdin::Free)).await?
         }
-        Rollout::Abort(flags) => return abort::run(flags, &mut follower).await,
+        RolloutSubcommand::Abort(flags) => return abort::run(flags, &mut follower).await,
     };
     follower.conclude().await;
-    if matches!(command, Rollout::Approve { .. } | Rollout::Resume { .. }) {
+    if matches!(command, RolloutSubcommand::Approve { .. } | RolloutSubcommand::Resume { .. }) {
         follower.say_what_to_keep();
     }
     Ok(exit)
 }
 
 /// Shows the events of the rollout from the first one on. An interrupt only stops watching.
-async fn watch(follower: &mut Follower<'_>, is_done: fn(&View) -> bool) -> Result<Exit, Error> {
+async fn watch(follower: &mut RolloutFollower<'_>, is_done: fn(&View) -> bool) -> Result<Exit, Error> {
     if follower.view.is_unattended {
         follower.screen.say(render::UNATTENDED);
     }

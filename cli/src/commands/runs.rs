@@ -17,10 +17,10 @@ use crate::{
     error::{Error, Exit},
     history,
     interrupt::interruptible,
-    model::{changes::Changes, run::Run, wording},
+    model::{changes::MergedChanges, run::Run, wording},
     render::{self, Live, Screen, json},
     report,
-    run::{self, Source},
+    run::{self, EventSource},
 };
 
 /// The file of `--report`. An earlier one is replaced only by a complete page.
@@ -116,7 +116,7 @@ pub(super) async fn events(
     stop: &CancellationToken,
 ) -> Result<Vec<ExecuteResponse>, Error> {
     let mut events = Vec::new();
-    run::follow(executor, Source::Watch { run_id }, (screen, stop), |event| events.push(event)).await?;
+    run::follow(executor, EventSource::Watch { run_id }, (screen, stop), |event| events.push(event)).await?;
     for event in events.iter_mut().filter_map(|response| response.event.as_mut()) {
         wording::reword(event);
     }
@@ -134,14 +134,14 @@ pub(super) async fn watch(
     let report = report.map(ReportFile::prepare).transpose()?;
     let run_id = interruptible(stop, history::resolve(executor, run)).await?;
     let mut live = Live::new(&[], screen).format(output.format).diffs(true);
-    run::show(executor, Source::Watch { run_id }, (screen, stop), &mut live).await?;
+    run::show(executor, EventSource::Watch { run_id }, (screen, stop), &mut live).await?;
     let events = live.finish();
     let run = Run::read(&[], &events);
     render::conclude(screen, output.format, &run);
     if let Some(report) = report {
         report.write(&run, &Run::default())?;
     }
-    Ok(if run.started.comparison { Changes::of(&run).exit() } else { run.exit(false) })
+    Ok(if run.started.comparison { MergedChanges::of(&run).exit() } else { run.exit(false) })
 }
 
 pub(super) async fn cancel(

@@ -13,10 +13,10 @@ use crate::{
     deployment::origin::{Approved, Origin},
     error::{Error, Exit},
     interrupt::interruptible,
-    model::{changes::Changes, run::Run},
+    model::{changes::MergedChanges, run::Run},
     plan::Plan,
     render::{self, Live, Screen},
-    run::{self, Call, Method, Source},
+    run::{self, EventSource, Method, RunCall},
 };
 
 /// What the command does with the plan.
@@ -78,7 +78,7 @@ impl Mode {
 }
 
 impl Session<'_> {
-    pub(super) async fn conduct(
+    pub(super) async fn run_to_end(
         &self,
         mut origin: Origin<'_>,
         report: Option<ReportFile>,
@@ -147,7 +147,7 @@ impl Session<'_> {
             report.write(&run, &Run::default())?;
         }
         Ok(match method {
-            Method::Compare => Changes::of(&run).exit(),
+            Method::Compare => MergedChanges::of(&run).exit(),
             Method::Execute => origin.after_dry_run(&run, self.screen),
         })
     }
@@ -161,7 +161,7 @@ impl Session<'_> {
         terminal: Terminal,
     ) -> Result<Approved, Error> {
         self.show_before_question(&render::changes_of(preview));
-        if Changes::of(preview).needs_approval() || origin.takes_over() {
+        if MergedChanges::of(preview).needs_approval() || origin.takes_over() {
             interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen)).await?;
         }
         self.check_deletions(plan, preview).await?;
@@ -252,12 +252,12 @@ impl Session<'_> {
         exit
     }
 
-    fn source(&self, plan: &Plan, method: Method, expectations: Vec<Expectation>) -> Source {
+    fn source(&self, plan: &Plan, method: Method, expectations: Vec<Expectation>) -> EventSource {
         let labels = self.labels.iter().cloned().collect();
         let sources = plan.sources.clone();
         let call =
-            Call { method, parts: plan.parts.clone(), stored: plan.stored.clone(), labels, expectations, sources };
-        Source::Start(Box::new(call))
+            RunCall { method, parts: plan.parts.clone(), stored: plan.stored.clone(), labels, expectations, sources };
+        EventSource::Start(Box::new(call))
     }
 }
 

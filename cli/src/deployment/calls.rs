@@ -9,7 +9,7 @@ use crate::{
     error::Error,
     plan::{self, Plan},
     render::Screen,
-    run::{self, Call, Method, Source},
+    run::{self, EventSource, Method, RunCall},
 };
 
 #[derive(Clone, Copy)]
@@ -37,10 +37,12 @@ impl Calls<'_> {
         method: Method,
     ) -> Result<Vec<ExecuteResponse>, Error> {
         let parts = self.plan(request).await?.parts;
-        let call = Call { method, parts, stored: None, labels: [].into(), expectations: Vec::new(), sources };
+        let call = RunCall { method, parts, stored: None, labels: [].into(), expectations: Vec::new(), sources };
         let mut events = Vec::new();
-        run::follow(self.executor, Source::Start(Box::new(call)), (self.screen, self.stop), |event| events.push(event))
-            .await?;
+        run::follow(self.executor, EventSource::Start(Box::new(call)), (self.screen, self.stop), |event| {
+            events.push(event)
+        })
+        .await?;
         // A run that writes has to be judged by its events, also if it was interrupted.
         let only_reads = method == Method::Compare || request.dry_run;
         if self.stop.is_cancelled() && only_reads { Err(Error::Interrupted) } else { Ok(events) }

@@ -10,13 +10,13 @@ use switchyard_proto::v1::{self, Operation, PlanRequest, PlanSource};
 use tokio::sync::SetOnce;
 
 use super::{
-    ChartSource, FromHelm, Group,
+    ChartSource, ClusterGroup, FromHelm,
     calls::Calls,
     files::{self, OfClusters},
     from_helm::{self, Takeover},
-    past::{self, Last, Past, Stage},
-    rendering::{Earlier, ForCluster, on_cluster},
-    request::Request,
+    history::{self, DeploymentHistory, InstallStage, Last},
+    rendering::{ClusterRenderer, Earlier, on_cluster},
+    request::PlannerRequest,
 };
 use crate::{
     args::Format,
@@ -51,7 +51,7 @@ struct Renderer<'a> {
     source: &'a ChartSource,
     request: &'a PlanRequest,
     /// By cluster, once it is known.
-    pasts: &'a SetOnce<HashMap<String, Past>>,
+    histories: &'a SetOnce<HashMap<String, DeploymentHistory>>,
 }
 
 /// Completes the request with the chart.
@@ -59,29 +59,29 @@ pub(super) async fn request<'a>(
     calls: Calls<'a>,
     chart: Arc<Chart>,
     source: &ChartSource,
-    mut request: Request<'a>,
-    groups: &[Group],
-) -> Result<(Request<'a>, Rendered<'a>), Error> {
+    mut request: PlannerRequest<'a>,
+    groups: &[ClusterGroup],
+) -> Result<(PlannerRequest<'a>, Rendered<'a>), Error> {
     let message = &request.message;
-    let search = past::search_of(message);
+    let search = history::search_of(message);
     // Before any name goes to helm or into a URL, the planner has to accept it.
     let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
-    let pasts = SetOnce::new();
+    let histories = SetOnce::new();
     let reading = async {
-        let found = past::read(calls, search, &id, source.records.clone(), source.from_helm != FromHelm::No).await?;
+        let found = history::read(calls, search, &id, source.records.clone(), source.from_helm != FromHelm::No).await?;
         calls.executor.connect(&message.clusters);
         // An API server takes long to list CRDs, and has nothing to do while helm renders.
         if message.operation() == Operation::Deploy
             && source.from_helm == FromHelm::No
             && chart.contents().await.may_have_crds()
         {
-            let installed = found.iter().filter(|(_, past)| past.stage == Stage::Installed);
+            let installed = found.iter().filter(|(_, history)| history.stage == InstallStage::Installed);
             calls.executor.list_crds(&id, &installed.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>());
         }
-        pasts.set(found).ok();
+        histories.set(found).ok();
         Ok(())
     };
-    let renderer = Renderer { calls, chart: &chart, source, request: message, pasts: &pasts };
+    let renderer = Renderer { calls, chart: &chart, source, request: message, histories: &histories };
     let mut renderings = Vec::new();
     for group in groups {
         renderings.extend(group.clusters.iter().map(|context| renderer.render_for(context, group)));
@@ -108,7 +108,7 @@ pub(super) async fn request<'a>(
 }
 
 impl Renderer<'_> {
-    async fn render_for(&self, context: &str, group: &Group) -> Result<(OfClusters, OnCluster), Error> {
+    async fn render_for(&self, context: &str, group: &ClusterGroup) -> Result<(OfClusters, OnCluster), Error> {
         let &Self { calls, chart, source, request, .. } = self;
         let flags = &source.flags;
         let mut release = Release {
@@ -122,23 +122,24 @@ impl Renderer<'_> {
         };
         let (client, template) =
             tokio::try_join!(self.connect(context), async { Ok(self.render_ahead(&release, context).await) })?;
-        let mut past = self.past(context).await.clone();
+        let mut history = self.history(context).await.clone();
         let mut takeover = None;
         if source.from_helm != FromHelm::No {
-            takeover = Takeover::begin(&client, &release, &mut past, flags, source.from_helm).await?;
+            takeover = Takeover::begin(&client, &release, &mut history, flags, source.from_helm).await?;
         }
-        release.is_upgrade = past.stage == Stage::Installed;
+        release.is_upgrade = history.stage == InstallStage::Installed;
         let reuses = flags.reuse_values || (takeover.is_some() && !flags.has_values() && !flags.reset_values);
-        let earlier = Earlier::of(&past, flags, reuses, !group.overrides.is_empty()).map_err(|why| {
+        let earlier = Earlier::of(&history, flags, reuses, !group.overrides.is_empty()).map_err(|why| {
             Error::Cluster(format!(
                 "--reuse-values cannot get the values of {} on cluster {context}: {why}. Give them with --values",
                 release.name
             ))
         })?;
         release.reused = earlier.argument();
-        let secret_values = secret_values(group, &past, &earlier);
+        let secret_values = secret_values(group, &history, &earlier);
         calls.screen.hide(&secret_values[group.secret_values.len()..]);
-        let work = ForCluster { calls, chart, request, client: &client, past: &past, changes: group.changes };
+        let work =
+            ClusterRenderer { calls, chart, request, client: &client, history: &history, changes: group.changes };
         let (files, mut record) = work.render(&mut release, template).await?;
         record.omitted_values = if let Earlier::Omitted(values) = &earlier { values.clone() } else { String::new() };
         let mut own = PlanSource {
@@ -152,20 +153,20 @@ impl Renderer<'_> {
             let new = on_cluster(request, &files, context);
             let helm_release = files.iter().any(|file| file.helm_release);
             own.replaces = Some(takeover.as_revision(calls, &new, helm_release).await?);
-            takeover.find_dropped(calls, new, &own, &past.objects).await?;
+            takeover.find_dropped(calls, new, &own, &history.objects).await?;
         }
         let on_cluster = OnCluster { context: context.to_owned(), source: own, earlier, takeover };
         Ok((OfClusters { clusters: vec![context.to_owned()], files }, on_cluster))
     }
 
-    async fn past(&self, context: &str) -> &Past {
-        &self.pasts.wait().await[context]
+    async fn history(&self, context: &str) -> &DeploymentHistory {
+        &self.histories.wait().await[context]
     }
 
     /// Returns a client for the cluster, unless a release of Helm is in the way there.
     async fn connect(&self, context: &str) -> Result<kube::Client, Error> {
         // If the cluster cannot be used, reading its past gives the better error.
-        self.pasts.wait().await;
+        self.histories.wait().await;
         let client = from_helm::client(self.calls.executor, context).await?;
         if self.source.from_helm == FromHelm::No && self.request.operation() != Operation::Test {
             from_helm::refuse_release(&client, self.request, context).await?;
@@ -175,7 +176,7 @@ impl Renderer<'_> {
 
     /// Renders an upgrade while the past is read, since most runs are upgrades. Stops if there is no deployment.
     async fn render_ahead(&self, release: &Release, context: &str) -> Option<Manifests> {
-        let is_upgrade = async || self.past(context).await.stage == Stage::Installed;
+        let is_upgrade = async || self.history(context).await.stage == InstallStage::Installed;
         // The values of the last deployment are not known yet.
         if self.source.from_helm != FromHelm::No || self.source.flags.reuse_values {
             return None;
@@ -202,10 +203,10 @@ impl Renderer<'_> {
 }
 
 /// Returns the values to mask: first those that this command has decrypted, then those that it takes from the last deployment.
-fn secret_values(group: &Group, past: &Past, earlier: &Earlier) -> Vec<String> {
+fn secret_values(group: &ClusterGroup, history: &DeploymentHistory, earlier: &Earlier) -> Vec<String> {
     let mut all = group.secret_values.clone();
     if let (Last::Known { secret_values, .. }, Earlier::Reused(values) | Earlier::Omitted(values)) =
-        (&past.last, earlier)
+        (&history.last, earlier)
     {
         let is_kept = |secret: &&String| {
             let quoted = serde_json::Value::from(secret.as_str()).to_string();

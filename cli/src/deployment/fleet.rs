@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Clusters, and the files with the values that their overrides give a chart.
-pub(super) struct Values {
+pub(super) struct ClusterValueFiles {
     pub(super) clusters: Vec<String>,
     pub(super) files: Vec<PathBuf>,
 }
@@ -80,7 +80,7 @@ impl<'a> Fleet<'a> {
         self.fleet.selects(selector, cluster)
     }
 
-    pub(crate) fn doubts(&self) -> Vec<v1::Problem> {
+    pub(crate) fn warnings(&self) -> Vec<v1::Problem> {
         self.fleet.doubts()
     }
 
@@ -133,19 +133,19 @@ impl<'a> Fleet<'a> {
     }
 
     /// Groups clusters by their values. Fails if one of them is not in the fleet.
-    pub(super) fn values(&self, clusters: &[String]) -> Result<Vec<Values>, Error> {
+    pub(super) fn values(&self, clusters: &[String]) -> Result<Vec<ClusterValueFiles>, Error> {
         let readable = |name: &str| {
             let path = self.path_of(name);
             let read = fs::File::open(&path).and_then(|mut file| file.read(&mut [0]));
             read.map_err(|error| format!("cannot read {}: {error}", path.display())).map(|_| path)
         };
-        let mut all = Vec::<Values>::new();
+        let mut all = Vec::<ClusterValueFiles>::new();
         let mut positions = HashMap::new();
         for clusters in self.fleet.groups(clusters, self.takes_values).map_err(|invalid| self.show(invalid))? {
             let files = self.fleet.values(&clusters[0], readable).map_err(|invalid| self.show(invalid))?;
             match *positions.entry(files.clone()).or_insert(all.len()) {
                 position if position < all.len() => all[position].clusters.extend(clusters),
-                _ => all.push(Values { clusters, files }),
+                _ => all.push(ClusterValueFiles { clusters, files }),
             }
         }
         Ok(all)

@@ -16,14 +16,14 @@ use tokio_util::sync::CancellationToken;
 use super::{
     FromHelm,
     calls::Calls,
-    past::{Last, Past, Stage},
+    history::{DeploymentHistory, InstallStage, Last},
     rendering::output_digest,
 };
 use crate::{
     args,
     chart::{
         Release, output,
-        release::{self, Record, Stored},
+        release::{self, ReleaseRecord, Stored},
     },
     connect::Executor,
     error::{Error, Exit},
@@ -38,7 +38,7 @@ use crate::{
 const HELM: &str = "helm";
 
 pub(super) struct Takeover {
-    record: Record,
+    record: ReleaseRecord,
     release: Release,
     /// As in `release shop on cluster east`.
     label: String,
@@ -80,7 +80,7 @@ pub(super) async fn refuse_release(client: &kube::Client, request: &PlanRequest,
         }
         _ => "`switchyard deploy --from-helm` takes it over",
     };
-    match Record::read(client, namespace, name).await {
+    match ReleaseRecord::read(client, namespace, name).await {
         Ok(Some(_)) => Err(Error::Cluster(format!(
             "{name} is a Helm release in namespace {namespace} of cluster {context}; {advice}"
         ))),
@@ -123,8 +123,8 @@ impl Takeover {
     pub(super) async fn begin(
         client: &kube::Client,
         release: &Release,
-        past: &mut Past,
-        flags: &args::Chart,
+        history: &mut DeploymentHistory,
+        flags: &args::ChartArgs,
         from_helm: FromHelm,
     ) -> Result<Option<Self>, Error> {
         let Release { name, namespace, .. } = release;
@@ -132,11 +132,11 @@ impl Takeover {
             format!("Helm release {namespace}/{name} on cluster {}", release.context.as_deref().unwrap_or_default());
         let unread = |why| Error::Cluster(format!("the {label} cannot be read: {why}"));
         let names_values = flags.has_values() || flags.reuse_values || flags.reset_values;
-        let record = match Record::read(client, namespace, name).await.map_err(unread)? {
+        let record = match ReleaseRecord::read(client, namespace, name).await.map_err(unread)? {
             Some(record) => record,
             None if from_helm == FromHelm::IfPresent => return Ok(None),
-            None if past.stage == Stage::Installed && names_values => return Ok(None),
-            None if past.stage == Stage::Installed => {
+            None if history.stage == InstallStage::Installed && names_values => return Ok(None),
+            None if history.stage == InstallStage::Installed => {
                 let advice =
                     "leave out --from-helm, and give its values with --values or keep them with --reuse-values";
                 return Err(Error::Cluster(format!("the {label} has been taken over already; {advice}")));
@@ -154,10 +154,10 @@ impl Takeover {
         }
         let revisions = record.current().await.map_err(unread)?;
         // A takeover that has failed has used up a number too.
-        let is_in_place = record.is_deployed() && past.next_revision <= record.last_number() + 1;
-        past.stage = Stage::Installed;
-        past.next_revision = past.next_revision.max(record.last_number() + 1);
-        past.last = Last::Known { chart: chart_of(&revisions[0]).into(), secret_values: Vec::new(), is_in_place };
+        let is_in_place = record.is_deployed() && history.next_revision <= record.last_number() + 1;
+        history.stage = InstallStage::Installed;
+        history.next_revision = history.next_revision.max(record.last_number() + 1);
+        history.last = Last::Known { chart: chart_of(&revisions[0]).into(), secret_values: Vec::new(), is_in_place };
         let release = release.clone();
         Ok(Some(Self {
             record,

@@ -4,7 +4,7 @@ use switchyard_proto::v1::{
     Expectation, FleetInput, Logs, Operation, Outcome, PlanHeader, Problem, Prune, RunOptions, StoredPlan,
 };
 
-use super::{chart::Rendered, problems::show_findings, request::Request};
+use super::{chart::Rendered, problems::show_findings, request::PlannerRequest};
 use crate::{
     approval,
     args::Format,
@@ -16,10 +16,10 @@ use crate::{
 };
 
 pub(crate) enum Origin<'a> {
-    Files(Request<'a>),
+    Files(PlannerRequest<'a>),
     /// A request without files, to which every object of the deployment is a left-over.
-    Name(Request<'a>),
-    Chart(Request<'a>, Box<Rendered<'a>>),
+    Name(PlannerRequest<'a>),
+    Chart(PlannerRequest<'a>, Box<Rendered<'a>>),
     /// An earlier run or revisions, and the header of its plan.
     Stored(StoredPlan, PlanHeader),
 }

@@ -5,25 +5,25 @@ use switchyard_proto::v1::{self, File, Operation, PlanRequest};
 
 use super::{
     calls::Calls,
-    past::{Last, Past, Stage},
+    history::{DeploymentHistory, InstallStage, Last},
 };
 use crate::{
     args,
     chart::{Chart, Manifests, Release, Rendering, WithCrds, output, release, values::Argument},
     digest::{self, Digest},
     error::{Error, Exit},
-    model::{changes::Changes, run::Run},
+    model::{changes::MergedChanges, run::Run},
     plan::with_files,
     run::Method,
 };
 
 /// The work for one cluster.
-pub(super) struct ForCluster<'a> {
+pub(super) struct ClusterRenderer<'a> {
     pub(super) calls: Calls<'a>,
     pub(super) chart: &'a Chart,
     pub(super) request: &'a PlanRequest,
     pub(super) client: &'a kube::Client,
-    pub(super) past: &'a Past,
+    pub(super) history: &'a DeploymentHistory,
     /// The digest of the patches and images of a project.
     pub(super) changes: Option<Digest>,
 }
@@ -42,9 +42,14 @@ pub(super) enum Earlier {
 
 impl Earlier {
     /// `reuses` says whether they are asked for. The error says why they cannot be had.
-    pub(super) fn of(past: &Past, flags: &args::Chart, reuses: bool, has_overrides: bool) -> Result<Self, String> {
+    pub(super) fn of(
+        history: &DeploymentHistory,
+        flags: &args::ChartArgs,
+        reuses: bool,
+        has_overrides: bool,
+    ) -> Result<Self, String> {
         let gives_none = !flags.has_values() && !has_overrides && !flags.reset_values;
-        match &past.last {
+        match &history.last {
             Last::Known { chart, .. } => {
                 let values = if chart.omitted_values.is_empty() { &chart.values } else { &chart.omitted_values };
                 Ok(match values.clone() {
@@ -54,7 +59,7 @@ impl Earlier {
                     _ => Self::Replaced,
                 })
             }
-            _ if past.stage == Stage::Nothing => Ok(Self::Replaced),
+            _ if history.stage == InstallStage::Nothing => Ok(Self::Replaced),
             Last::Unreadable(why) if reuses => Err(why.clone()),
             Last::Unreadable(why) if gives_none => Ok(Self::MayBeOmitted(why.clone())),
             Last::None | Last::WithoutChart if reuses => {
@@ -82,7 +87,7 @@ pub(super) fn on_cluster(all: &PlanRequest, files: &[File], cluster: &str) -> Pl
     switchyard_planner::convert::on_clusters(&with_files(all, files.to_vec()), vec![cluster.to_owned()])
 }
 
-impl ForCluster<'_> {
+impl ClusterRenderer<'_> {
     /// Returns the files, and what a revision keeps of them. `template` is the release as revision 1, if that is at hand.
     pub(super) async fn render(
         &self,
@@ -98,7 +103,7 @@ impl ForCluster<'_> {
         }
         let (crds, mut revision, mut rendering) =
             self.with_crds(release, template.map(|template| template.crds)).await?;
-        if self.past.stage == Stage::Nothing
+        if self.history.stage == InstallStage::Nothing
             && release::has_unowned_workload(self.client, &release.namespace, &rendering.templates).await
         {
             release.is_upgrade = true;
@@ -121,7 +126,7 @@ impl ForCluster<'_> {
 
     /// Returns the last revision, unless a run has failed since. Its Jobs then have to run again, under new names.
     fn in_place(&self) -> Option<&v1::RenderedChart> {
-        if let Last::Known { chart, is_in_place: true, .. } = &self.past.last { Some(chart) } else { None }
+        if let Last::Known { chart, is_in_place: true, .. } = &self.history.last { Some(chart) } else { None }
     }
 
     fn output_digest(&self, templates: &[File]) -> Vec<u8> {
@@ -166,18 +171,18 @@ impl ForCluster<'_> {
 
     /// Renders the next revision if anything changes, and else the current one.
     async fn revision(&self, release: &Release, cluster: Option<&WithCrds>) -> Result<(u32, Rendering), Error> {
-        let Self { chart, past, request, .. } = self;
+        let Self { chart, history, request, .. } = self;
         let render = async |revision| Ok((revision, chart.render(release, revision, cluster).await?));
         if !release.is_upgrade {
             return render(1).await;
         }
-        let next = past.next_revision.max(1);
+        let next = history.next_revision.max(1);
         // Earlier releases of Switchyard have rendered every revision as the first.
-        let current = if let Last::Known { chart, .. } = &past.last { chart.revision.max(1) } else { 1 };
+        let current = if let Last::Known { chart, .. } = &history.last { chart.revision.max(1) } else { 1 };
         if request.operation() != Operation::Deploy {
             return render(current).await;
         }
-        let may_be_unchanged = self.in_place().is_some() || matches!(past.last, Last::WithoutChart);
+        let may_be_unchanged = self.in_place().is_some() || matches!(history.last, Last::WithoutChart);
         if may_be_unchanged && chart.may_use_revision(release).await {
             let as_current: Result<_, Error> = render(current).await;
             if let Ok((_, rendering)) = &as_current
@@ -196,6 +201,6 @@ impl ForCluster<'_> {
         let mut request = on_cluster(self.request, templates, release.context.as_deref().unwrap_or_default());
         request.options.get_or_insert_default().set_prune(v1::Prune::Never);
         let events = self.calls.events(&request, Vec::new(), Method::Compare).await?;
-        Ok(Changes::of(&Run::read(&[], &events)).exit() == Exit::Done)
+        Ok(MergedChanges::of(&Run::read(&[], &events)).exit() == Exit::Done)
     }
 }

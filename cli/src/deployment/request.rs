@@ -4,7 +4,7 @@ use switchyard_proto::v1::{PlanRequest, PlanSource};
 
 use crate::connect::Planner;
 
-pub(crate) struct Request<'a> {
+pub(crate) struct PlannerRequest<'a> {
     pub(super) planner: &'a Planner,
     pub(super) message: PlanRequest,
     pub(super) sources: Vec<PlanSource>,

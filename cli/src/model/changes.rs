@@ -54,7 +54,7 @@ impl Action {
 
 /// One finding, and the clusters that have it.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Entry {
+pub(crate) struct ChangeEntry {
     pub(crate) action: Action,
     pub(crate) label: String,
     pub(crate) fields: Vec<FieldDiff>,
@@ -66,24 +66,24 @@ pub(crate) struct Entry {
 /// An entry as it is shown: with the fields that change on all of its clusters, and then those that change on only some.
 #[derive(Debug)]
 pub(crate) struct Shown {
-    pub(crate) common: Entry,
-    pub(crate) parts: Vec<Entry>,
+    pub(crate) common: ChangeEntry,
+    pub(crate) parts: Vec<ChangeEntry>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Changes {
-    pub(crate) entries: Vec<Entry>,
+pub(crate) struct MergedChanges {
+    pub(crate) entries: Vec<ChangeEntry>,
     /// The position of each cluster in a list of clusters.
     places: HashMap<String, usize>,
 }
 
-impl Entry {
+impl ChangeEntry {
     fn may_write(&self) -> bool {
         !matches!(self.action, Action::Unchanged | Action::LeftOver | Action::Keep)
     }
 }
 
-impl Changes {
+impl MergedChanges {
     pub(crate) fn of(run: &Run<'_>) -> Self {
         let labels = &run.labels;
         let order: HashMap<_, _> = run.plan.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
@@ -136,7 +136,7 @@ impl Changes {
         for (group, changes) in groups {
             for entry in changes.entries {
                 first_by_label.entry(entry.label.clone()).or_insert(entries.len());
-                entries.push(Entry { clusters: group.clone(), ..entry });
+                entries.push(ChangeEntry { clusters: group.clone(), ..entry });
             }
         }
         entries.sort_by_key(|entry| (entry.action, first_by_label[&entry.label]));
@@ -155,8 +155,8 @@ impl Changes {
     /// Returns what is not unchanged. Entries of an object that differ only in their fields become one, so that a change of all
     /// clusters is not repeated for each that has a further one.
     pub(crate) fn shown(&self) -> Vec<Shown> {
-        let is_complete = |entry: &Entry| fields::is_complete(&entry.fields, entry.fields_left_out);
-        let are_alike = |one: &Entry, other: &Entry| {
+        let is_complete = |entry: &ChangeEntry| fields::is_complete(&entry.fields, entry.fields_left_out);
+        let are_alike = |one: &ChangeEntry, other: &ChangeEntry| {
             is_complete(one)
                 && is_complete(other)
                 && (one.action, &one.label, &one.note) == (other.action, &other.label, &other.note)
@@ -166,14 +166,14 @@ impl Changes {
     }
 
     /// Groups the fields of some entries by the clusters on which they change.
-    fn by_field(&self, alike: &[Entry]) -> Shown {
+    fn by_field(&self, alike: &[ChangeEntry]) -> Shown {
         let diffs: Vec<_> = alike.iter().map(|entry| entry.fields.as_slice()).collect();
         let Split { common, parts } = fields::split(&diffs);
         let part = |(positions, fields): (Vec<usize>, _)| {
             let mut clusters: Vec<_> =
                 positions.into_iter().flat_map(|position| alike[position].clusters.clone()).collect();
             clusters.sort_by_key(|cluster| self.places.get(cluster));
-            Entry { fields, clusters, ..alike[0].clone() }
+            ChangeEntry { fields, clusters, ..alike[0].clone() }
         };
         let mut parts: Vec<_> = parts.into_iter().map(part).collect();
         parts.sort_by_key(|part| Reverse(part.clusters.len()));
@@ -186,7 +186,7 @@ impl Changes {
 
     /// Reports whether the run may write something.
     pub(crate) fn needs_approval(&self) -> bool {
-        self.entries.iter().any(Entry::may_write)
+        self.entries.iter().any(ChangeEntry::may_write)
     }
 
     /// Reports whether whoever has approved these changes has seen all that a `later` preview would write.
@@ -195,7 +195,7 @@ impl Changes {
         for entry in &self.entries {
             approved.entry(&entry.label).or_default().push(entry);
         }
-        let has_seen = |seen: &Entry, entry: &Entry| match entry.action {
+        let has_seen = |seen: &ChangeEntry, entry: &ChangeEntry| match entry.action {
             Action::Create | Action::Run => [entry.action, Action::Unknown].contains(&seen.action),
             _ => (seen.action, &seen.fields) == (entry.action, &entry.fields),
         };
@@ -232,7 +232,7 @@ fn action(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> Action
     }
 }
 
-fn of_target(result: &TargetResult, label: &str) -> Entry {
+fn of_target(result: &TargetResult, label: &str) -> ChangeEntry {
     let message = result.error.as_ref().map(|error| &error.message).or(result.kept.as_ref().map(|kept| &kept.message));
     let message = message.map_or("", |message| message);
     let (action, note) = finding(result, message);
@@ -241,7 +241,7 @@ fn of_target(result: &TargetResult, label: &str) -> Entry {
     for writer in fields.iter_mut().filter_map(|field| field.changed_by.as_mut()) {
         writer.time = None;
     }
-    Entry { fields, fields_left_out: result.diff_left_out, ..entry(action, label, &note, target_name(result)) }
+    ChangeEntry { fields, fields_left_out: result.diff_left_out, ..entry(action, label, &note, target_name(result)) }
 }
 
 /// Returns what would happen to an object, and a note on that. `message` says why it has failed or is kept.
@@ -271,11 +271,11 @@ fn finding(result: &TargetResult, message: &str) -> (Action, String) {
     (action, note.to_owned())
 }
 
-fn entry(action: Action, label: &str, note: &str, cluster: &str) -> Entry {
+fn entry(action: Action, label: &str, note: &str, cluster: &str) -> ChangeEntry {
     let label = label.to_owned();
     let note = if action == Action::Disown { String::new() } else { without_cluster(note, cluster) };
     let clusters = vec![cluster.to_owned()];
-    Entry { action, label, fields: Vec::new(), fields_left_out: 0, note, clusters }
+    ChangeEntry { action, label, fields: Vec::new(), fields_left_out: 0, note, clusters }
 }
 
 /// Removes the name of the cluster from a message, so that the same message of another cluster is equal to it.
@@ -283,12 +283,12 @@ pub(crate) fn without_cluster(message: &str, cluster: &str) -> String {
     if cluster.is_empty() { message.to_owned() } else { message.replace(&format!(" on cluster {cluster}"), "") }
 }
 
-fn merged(entries: Vec<Entry>) -> Vec<Entry> {
-    let mut merged = Vec::<Entry>::new();
+fn merged(entries: Vec<ChangeEntry>) -> Vec<ChangeEntry> {
+    let mut merged = Vec::<ChangeEntry>::new();
     let mut by_label = HashMap::<String, Vec<usize>>::new();
     for mut entry in entries {
         let known = by_label.entry(entry.label.clone()).or_default();
-        let is_same = |other: &Entry| {
+        let is_same = |other: &ChangeEntry| {
             (other.action, &other.fields, other.fields_left_out, &other.note)
                 == (entry.action, &entry.fields, entry.fields_left_out, &entry.note)
         };
@@ -340,7 +340,7 @@ mod tests {
     fn approval_covers_only_the_same_changes_on_the_same_clusters() {
         let changes = |results: &[(usize, usize, usize)]| {
             let event = |&(step, cluster, kind): &_| response(Event::TargetResult(result(step, cluster, kind)));
-            Changes::of(&Run::read(&[], &results.iter().map(event).collect::<Vec<_>>()))
+            MergedChanges::of(&Run::read(&[], &results.iter().map(event).collect::<Vec<_>>()))
         };
         let approved = changes(&[(0, 0, 2), (0, 1, 2), (1, 0, 0)]);
         assert!(approved.cover(&changes(&[(0, 1, 2), (1, 0, 0)])));
@@ -364,7 +364,7 @@ mod tests {
                 }
             }
 
-            let shown = Changes::of(&Run::read(&[], &events)).shown();
+            let shown = MergedChanges::of(&Run::read(&[], &events)).shown();
 
             prop_assert_eq!((shown.len(), shown[0].common.clusters.len()), (1, paths.len()));
             let mut found = Vec::new();
@@ -388,7 +388,7 @@ mod tests {
                 }
             }
 
-            let entries = Changes::of(&Run::read(&[], &events)).entries;
+            let entries = MergedChanges::of(&Run::read(&[], &events)).entries;
 
             prop_assert!(entries.iter().map(|entry| entry.action == Action::Delete).is_sorted());
             prop_assert_eq!(entries.len(), expected.len());

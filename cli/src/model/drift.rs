@@ -2,18 +2,18 @@
 
 use switchyard_proto::v1::{Deployment, ExecuteResponse};
 
-use super::{changes::Changes, run::Run};
+use super::{changes::MergedChanges, run::Run};
 use crate::error::Exit;
 
 /// What is known of one deployment on some of its clusters.
-pub(crate) struct Finding<'a> {
+pub(crate) struct DriftFinding<'a> {
     /// As one of the clusters records it; `None` if the finding is about the clusters themselves.
     pub(crate) deployment: Option<&'a Deployment>,
     pub(crate) clusters: Vec<String>,
-    pub(crate) found: Found,
+    pub(crate) found: DriftResult,
 }
 
-pub(crate) enum Found {
+pub(crate) enum DriftResult {
     /// With the events of the comparison.
     Compared(Vec<ExecuteResponse>),
     /// With the reason.
@@ -24,7 +24,7 @@ pub(crate) enum Found {
 
 /// In the order of their exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Verdict {
+pub(crate) enum DriftVerdict {
     Unchanged,
     Drifted,
     /// Deploying the revision again would fail.
@@ -32,23 +32,23 @@ pub(crate) enum Verdict {
     Unknown,
 }
 
-impl Found {
-    pub(crate) fn verdict(&self) -> Verdict {
+impl DriftResult {
+    pub(crate) fn verdict(&self) -> DriftVerdict {
         let events = match self {
             Self::Compared(events) => events,
-            Self::NotCompared(_) => return Verdict::Unknown,
-            Self::NotDeployed => return Verdict::Drifted,
+            Self::NotCompared(_) => return DriftVerdict::Unknown,
+            Self::NotDeployed => return DriftVerdict::Drifted,
         };
-        match Changes::of(&Run::read(&[], events)).exit() {
-            Exit::Done => Verdict::Unchanged,
-            Exit::Differs => Verdict::Drifted,
-            Exit::Failed => Verdict::WouldFail,
-            _ => Verdict::Unknown,
+        match MergedChanges::of(&Run::read(&[], events)).exit() {
+            Exit::Done => DriftVerdict::Unchanged,
+            Exit::Differs => DriftVerdict::Drifted,
+            Exit::Failed => DriftVerdict::WouldFail,
+            _ => DriftVerdict::Unknown,
         }
     }
 }
 
-impl Verdict {
+impl DriftVerdict {
     pub(crate) fn exit(self) -> Exit {
         match self {
             Self::Unchanged => Exit::Done,

@@ -11,13 +11,13 @@ use super::{names::since_1970, run::Run};
 
 /// The past of each cluster, by its name.
 #[derive(Default)]
-pub(crate) struct Pasts(HashMap<String, Past>);
+pub(crate) struct ClusterHistories(HashMap<String, ClusterHistory>);
 
 #[derive(Default)]
-pub(crate) struct Past {
-    pub(crate) phases: Vec<Phase>,
+pub(crate) struct ClusterHistory {
+    pub(crate) phases: Vec<ClusterPhase>,
     /// The results of all checks, oldest first.
-    pub(crate) results: Vec<(Occasion, CheckResult)>,
+    pub(crate) results: Vec<(CheckTrigger, CheckResult)>,
     /// The cluster in its last event, and the time of that event.
     latest: RolloutCluster,
     latest_time: Duration,
@@ -25,7 +25,7 @@ pub(crate) struct Past {
 
 /// A run or a soak. Times count from 1970.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Phase {
+pub(crate) struct ClusterPhase {
     pub(crate) purpose: State,
     pub(crate) began: Duration,
     /// Absent while the phase lasts.
@@ -38,7 +38,7 @@ pub(crate) struct Phase {
 
 /// When a check was evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub(crate) enum CheckTrigger {
     DryRun,
     /// In the soak that follows the deployment with this position among the phases.
     Soak(usize),
@@ -46,7 +46,7 @@ pub(crate) enum Occasion {
     Recheck,
 }
 
-impl Pasts {
+impl ClusterHistories {
     /// Takes the next event, from the first one on.
     pub(crate) fn take(&mut self, event: &v1::WatchRolloutResponse) {
         if let Some(Event::Cluster(cluster)) = &event.event {
@@ -57,7 +57,7 @@ impl Pasts {
 
     /// Gives a phase the times of its run. Those of the events include the wait for a place in an executor.
     pub(crate) fn take_run(&mut self, cluster: &str, run: &Run<'_>) {
-        let mut phases = self.0.get_mut(cluster).into_iter().flat_map(|past| &mut past.phases);
+        let mut phases = self.0.get_mut(cluster).into_iter().flat_map(|history| &mut history.phases);
         if let Some(phase) = phases.find(|phase| phase.run_id == run.started.run_id)
             && let Some(began) = run.began
         {
@@ -66,12 +66,12 @@ impl Pasts {
         }
     }
 
-    pub(crate) fn of(&self, cluster: &RolloutCluster) -> Option<&Past> {
+    pub(crate) fn of(&self, cluster: &RolloutCluster) -> Option<&ClusterHistory> {
         self.0.get(&cluster.name)
     }
 }
 
-impl Past {
+impl ClusterHistory {
     fn take(&mut self, cluster: &RolloutCluster, time: Duration) {
         self.take_results(cluster);
         let before = std::mem::replace(&mut self.latest, cluster.clone());
@@ -96,16 +96,16 @@ impl Past {
 
     fn take_results(&mut self, cluster: &RolloutCluster) {
         let deployment = self.phases.iter().rposition(|phase| phase.purpose == State::Deploying);
-        let occasion = match deployment {
-            Some(position) if self.latest.state() != State::Passed => Occasion::Soak(position),
-            Some(_) | None => Occasion::Recheck,
+        let trigger = match deployment {
+            Some(position) if self.latest.state() != State::Passed => CheckTrigger::Soak(position),
+            Some(_) | None => CheckTrigger::Recheck,
         };
-        for (occasion, results, known) in [
-            (Occasion::DryRun, &cluster.checks_before, &self.latest.checks_before),
-            (occasion, &cluster.checks, &self.latest.checks),
+        for (trigger, results, known) in [
+            (CheckTrigger::DryRun, &cluster.checks_before, &self.latest.checks_before),
+            (trigger, &cluster.checks, &self.latest.checks),
         ] {
             let new = results.iter().filter(|result| !known.contains(result));
-            self.results.extend(new.map(|result| (occasion, result.clone())));
+            self.results.extend(new.map(|result| (trigger, result.clone())));
         }
     }
 
@@ -120,13 +120,19 @@ impl Past {
         }
     }
 
-    fn open_phase(&mut self) -> Option<&mut Phase> {
+    fn open_phase(&mut self) -> Option<&mut ClusterPhase> {
         self.phases.last_mut().filter(|phase| phase.took.is_none())
     }
 
     fn begin_phase(&mut self, purpose: State, began: Duration) {
         if !purpose_name(purpose).is_empty() {
-            self.phases.push(Phase { purpose, began, took: None, stood_still: Duration::ZERO, run_id: String::new() });
+            self.phases.push(ClusterPhase {
+                purpose,
+                began,
+                took: None,
+                stood_still: Duration::ZERO,
+                run_id: String::new(),
+            });
         }
     }
 
@@ -148,13 +154,13 @@ pub(crate) mod tests {
     #[derive(Default)]
     pub(crate) struct Story {
         pub(crate) cluster: RolloutCluster,
-        pub(crate) past: Past,
+        pub(crate) history: ClusterHistory,
     }
 
     impl Story {
         pub(crate) fn enters(&mut self, second: u64, state: State) -> &mut Self {
             self.cluster.set_state(state);
-            self.past.take(&self.cluster, Duration::from_secs(second));
+            self.history.take(&self.cluster, Duration::from_secs(second));
             self
         }
 
@@ -193,8 +199,8 @@ pub(crate) mod tests {
         story.enters(27, State::Soaking).enters(40, State::RollingBack);
         story.lists("lost").enters(42, State::RollingBack).lists("again").enters(50, State::RollingBack);
 
-        let shown = |phase: &Phase| {
-            let Phase { purpose, began, took, stood_still, run_id } = phase;
+        let shown = |phase: &ClusterPhase| {
+            let ClusterPhase { purpose, began, took, stood_still, run_id } = phase;
             format!("{} {run_id}: {began:?} {took:?} {stood_still:?}", purpose_name(*purpose))
         };
         let wanted = [
@@ -204,17 +210,18 @@ pub(crate) mod tests {
             "rollback lost: 40s Some(10s) 0ns",
             "rollback again: 50s None 0ns",
         ];
-        assert_eq!(Vec::from_iter(story.past.phases.iter().map(shown)), wanted);
+        assert_eq!(Vec::from_iter(story.history.phases.iter().map(shown)), wanted);
     }
 
     #[test]
-    fn each_result_is_kept_once_with_its_occasion() {
+    fn each_result_is_kept_once_with_its_trigger() {
         let mut story = Story::default();
         story.enters(0, State::Checking).measures(1, Some(0.1)).lists("dry").enters(1, State::Deploying);
         story.lists("deploy").enters(5, State::Soaking).measures(6, Some(0.2)).enters(7, State::Passed);
         story.measures(900, Some(2.0)).enters(901, State::RollingBack);
 
-        let results: Vec<_> = story.past.results.iter().map(|(occasion, result)| (*occasion, result.value())).collect();
-        assert_eq!(results, [(Occasion::DryRun, 0.1), (Occasion::Soak(1), 0.2), (Occasion::Recheck, 2.0)]);
+        let results: Vec<_> =
+            story.history.results.iter().map(|(trigger, result)| (*trigger, result.value())).collect();
+        assert_eq!(results, [(CheckTrigger::DryRun, 0.1), (CheckTrigger::Soak(1), 0.2), (CheckTrigger::Recheck, 2.0)]);
     }
 }

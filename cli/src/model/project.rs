@@ -5,26 +5,26 @@ use std::{collections::BTreeMap, time::Duration};
 use switchyard_proto::v1::{Change, ExecuteResponse, PlanStep};
 
 use super::{
-    changes::Changes,
+    changes::MergedChanges,
     rollout::View,
     run::Run,
-    states::{State, Tone},
+    states::{StateLabel, Tone},
 };
 use crate::error::{Error, Exit};
 
 pub(crate) struct Outcome {
     pub(crate) project: String,
     pub(crate) environment: String,
-    pub(crate) verb: Verb,
+    pub(crate) verb: ProjectVerb,
     /// Each after its needs, and then those that have left the file.
-    pub(crate) rows: Vec<Row>,
+    pub(crate) rows: Vec<DeploymentRow>,
     pub(crate) elapsed: Duration,
     /// The exit code for what is about no single deployment, such as a cluster that cannot be searched.
     pub(crate) exit_of_project: Exit,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verb {
+pub(crate) enum ProjectVerb {
     Diff,
     DryRun,
     Deploy,
@@ -32,7 +32,7 @@ pub(crate) enum Verb {
 }
 
 /// One deployment.
-pub(crate) struct Row {
+pub(crate) struct DeploymentRow {
     pub(crate) name: String,
     pub(crate) namespace: String,
     pub(crate) clusters: Vec<String>,
@@ -44,20 +44,20 @@ pub(crate) struct Row {
     /// Sentences about its ending.
     pub(crate) notes: Vec<String>,
     pub(crate) error: Option<Error>,
-    pub(crate) preview: Option<Recorded>,
+    pub(crate) preview: Option<RecordedRun>,
     /// Its run, and then that of a rollback or a prune.
-    pub(crate) runs: Vec<Recorded>,
-    pub(crate) rollout: Option<Rollout>,
+    pub(crate) runs: Vec<RecordedRun>,
+    pub(crate) rollout: Option<DeploymentRollout>,
 }
 
 /// A run with its plan.
 #[derive(Clone)]
-pub(crate) struct Recorded {
+pub(crate) struct RecordedRun {
     pub(crate) steps: Vec<PlanStep>,
     pub(crate) events: Vec<ExecuteResponse>,
 }
 
-pub(crate) struct Rollout {
+pub(crate) struct DeploymentRollout {
     pub(crate) view: View,
     /// The diffs that somebody has to decide on, as text.
     pub(crate) diffs: String,
@@ -94,7 +94,7 @@ pub(crate) enum Ending {
     LeftOver,
 }
 
-impl Verb {
+impl ProjectVerb {
     pub(crate) fn heading(self) -> &'static str {
         match self {
             Self::Diff => "Diff of",
@@ -110,7 +110,7 @@ impl Verb {
 }
 
 impl Ending {
-    pub(crate) fn state(self) -> State {
+    pub(crate) fn state(self) -> StateLabel {
         let (text, tone) = match self {
             Self::NotStarted => ("not started", Tone::Idle),
             Self::Unchanged => ("unchanged", Tone::Good),
@@ -133,7 +133,7 @@ impl Ending {
             Self::NotRolledBack => ("not rolled back", Tone::Bad),
             Self::LeftOver => ("left over", Tone::Warn),
         };
-        State::new(text, tone)
+        StateLabel::new(text, tone)
     }
 
     fn would_write(self) -> bool {
@@ -154,7 +154,7 @@ impl Ending {
     }
 }
 
-impl Recorded {
+impl RecordedRun {
     pub(crate) fn run(&self) -> Run<'_> {
         Run::read(&self.steps, &self.events)
     }
@@ -168,7 +168,7 @@ impl Recorded {
     }
 }
 
-impl Row {
+impl DeploymentRow {
     pub(crate) fn new(name: &str, namespace: &str, clusters: &[String]) -> Self {
         Self {
             name: name.to_owned(),
@@ -193,8 +193,8 @@ impl Row {
     }
 
     /// Sets the ending from a dry run or a comparison. `of_change` is that for one which would write.
-    pub(crate) fn set_preview(&mut self, preview: Recorded, of_change: Ending) {
-        self.exit = Changes::of(&preview.run()).exit();
+    pub(crate) fn set_preview(&mut self, preview: RecordedRun, of_change: Ending) {
+        self.exit = MergedChanges::of(&preview.run()).exit();
         self.ending = match self.exit {
             Exit::Done if of_change == Ending::WouldBeUndeployed => Ending::Absent,
             Exit::Done => Ending::Unchanged,
@@ -206,7 +206,7 @@ impl Row {
     }
 
     /// Returns the run that says most about it.
-    pub(crate) fn shown(&self) -> Option<&Recorded> {
+    pub(crate) fn shown(&self) -> Option<&RecordedRun> {
         let is_previewed = self.ending.would_write()
             || self.ending == Ending::WouldFail
             || (matches!(self.ending, Ending::Unchanged | Ending::Unknown | Ending::Absent) && self.rollout.is_none());
@@ -219,8 +219,8 @@ impl Row {
     }
 
     pub(crate) fn has_written(&self) -> bool {
-        let is_changed = |rollout: &Rollout| rollout.view.clusters.iter().any(|cluster| !cluster.unchanged);
-        self.runs.iter().any(Recorded::has_written) || self.rollout.as_ref().is_some_and(is_changed)
+        let is_changed = |rollout: &DeploymentRollout| rollout.view.clusters.iter().any(|cluster| !cluster.unchanged);
+        self.runs.iter().any(RecordedRun::has_written) || self.rollout.as_ref().is_some_and(is_changed)
     }
 
     /// Reports whether those that need it can go on.
@@ -232,14 +232,14 @@ impl Row {
 impl Outcome {
     pub(crate) fn exit(&self) -> Exit {
         let exits: Vec<_> = self.rows.iter().map(|row| row.exit).chain([self.exit_of_project]).collect();
-        let has_result = |row: &Row| {
+        let has_result = |row: &DeploymentRow| {
             if self.verb.only_shows() { row.preview.is_some() } else { !row.runs.is_empty() || row.rollout.is_some() }
         };
         combined(&exits, self.verb, self.rows.iter().any(has_result))
     }
 
     /// Returns the number of deployments in each state.
-    pub(crate) fn counts(&self) -> BTreeMap<State, usize> {
+    pub(crate) fn counts(&self) -> BTreeMap<StateLabel, usize> {
         let mut counts = BTreeMap::new();
         for row in &self.rows {
             *counts.entry(row.ending.state()).or_default() += 1;
@@ -247,29 +247,29 @@ impl Outcome {
         counts
     }
 
-    pub(crate) fn verdict(&self) -> State {
+    pub(crate) fn verdict(&self) -> StateLabel {
         match self.exit() {
             Exit::Done | Exit::Differs if self.verb.only_shows() => {
                 if self.rows.iter().any(|row| row.ending.would_write()) {
-                    State::DIFFERS
+                    StateLabel::DIFFERS
                 } else {
-                    State::new("nothing to change", Tone::Good)
+                    StateLabel::new("nothing to change", Tone::Good)
                 }
             }
             Exit::Failed if self.verb.only_shows() => Ending::WouldFail.state(),
-            Exit::Done | Exit::Differs => State::SUCCEEDED,
+            Exit::Done | Exit::Differs => StateLabel::SUCCEEDED,
             exit => Ending::of(exit, Ending::Unknown).state(),
         }
     }
 }
 
 /// Returns the exit code of a command from those of its deployments. `has_result` says whether any of them got as far as a run.
-fn combined(exits: &[Exit], verb: Verb, has_result: bool) -> Exit {
+fn combined(exits: &[Exit], verb: ProjectVerb, has_result: bool) -> Exit {
     let own = |exit: Exit| match exit {
         // These two promise that nothing was written or compared.
         Exit::Invalid | Exit::Refused if has_result && verb.only_shows() => Exit::Indeterminate,
         Exit::Invalid | Exit::Refused if has_result => Exit::Failed,
-        Exit::Differs if verb != Verb::Diff => Exit::Done,
+        Exit::Differs if verb != ProjectVerb::Diff => Exit::Done,
         other => other,
     };
     // A rollout that waits, or has passed, must not hide the failure of another deployment.
@@ -294,14 +294,14 @@ mod tests {
     fn exit_code_hides_no_failure_and_claims_no_refusal_after_a_run() {
         use Exit::*;
         for (exits, verb, has_result, wanted) in [
-            (&[Done, Differs][..], Verb::Diff, true, Differs),
-            (&[Done, Differs], Verb::DryRun, true, Done),
-            (&[Differs, Refused], Verb::Diff, true, Indeterminate),
-            (&[Refused, Refused], Verb::Deploy, false, Refused),
-            (&[Done, Refused], Verb::Deploy, true, Failed),
-            (&[Waiting, Failed, WithinBudget], Verb::Deploy, true, Failed),
-            (&[WithinBudget, Waiting], Verb::Deploy, true, Waiting),
-            (&[Failed, Interrupted], Verb::Undeploy, true, Interrupted),
+            (&[Done, Differs][..], ProjectVerb::Diff, true, Differs),
+            (&[Done, Differs], ProjectVerb::DryRun, true, Done),
+            (&[Differs, Refused], ProjectVerb::Diff, true, Indeterminate),
+            (&[Refused, Refused], ProjectVerb::Deploy, false, Refused),
+            (&[Done, Refused], ProjectVerb::Deploy, true, Failed),
+            (&[Waiting, Failed, WithinBudget], ProjectVerb::Deploy, true, Failed),
+            (&[WithinBudget, Waiting], ProjectVerb::Deploy, true, Waiting),
+            (&[Failed, Interrupted], ProjectVerb::Undeploy, true, Interrupted),
         ] {
             assert_eq!(combined(exits, verb, has_result), wanted, "{exits:?}");
         }

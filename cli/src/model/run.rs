@@ -12,7 +12,7 @@ use switchyard_proto::v1::{
 
 use super::{
     names::{Label, Labels, ROLLBACK_TO, since_1970, target_name},
-    states::{State, Tone, is_skipped, purpose_in},
+    states::{StateLabel, Tone, is_skipped, purpose_in},
 };
 use crate::{args::DIRECT, error::Exit};
 
@@ -38,7 +38,7 @@ pub(crate) struct Run<'a> {
     /// The results of steps on their targets, in the order of the events.
     pub(crate) targets: Vec<&'a TargetResult>,
     /// What the last look has found of objects that were ready when their steps ended.
-    pub(crate) relapses: Vec<&'a TargetResult>,
+    pub(crate) readiness_losses: Vec<&'a TargetResult>,
     /// The results of the hooks that are no steps.
     pub(crate) recorded_hooks: Vec<&'a TargetResult>,
     /// The last result of each step, since a rollback gives a second one.
@@ -58,28 +58,28 @@ pub(crate) struct Run<'a> {
 pub(crate) struct Component<'a> {
     pub(crate) id: &'a str,
     pub(crate) label: Label,
-    pub(crate) state: State,
+    pub(crate) state: StateLabel,
     pub(crate) is_critical: bool,
     /// The last result: that of a rollback replaces the first.
     pub(crate) result: Option<&'a StepResult>,
     pub(crate) because: &'a str,
     /// By the name of the target.
-    pub(crate) units: BTreeMap<&'a str, Unit<'a>>,
+    pub(crate) units: BTreeMap<&'a str, StepOnTarget<'a>>,
 }
 
 /// A step on one target.
-pub(crate) struct Unit<'a> {
+pub(crate) struct StepOnTarget<'a> {
     pub(crate) result: &'a TargetResult,
     /// Time from the first event to the result, if that is known.
     pub(crate) ended: Option<Duration>,
     /// What the last look has found, if the object has ceased to be ready.
-    relapse: Option<&'a TargetResult>,
+    lost_readiness: Option<&'a TargetResult>,
 }
 
-impl<'a> Unit<'a> {
+impl<'a> StepOnTarget<'a> {
     /// Returns the result that has the last word on readiness.
     pub(crate) fn latest(&self) -> &'a TargetResult {
-        self.relapse.unwrap_or(self.result)
+        self.lost_readiness.unwrap_or(self.result)
     }
 }
 
@@ -127,9 +127,9 @@ impl<'a> Run<'a> {
                 self.add_unit(result, at);
             }
             Event::NoLongerReady(result) => {
-                self.relapses.push(result);
+                self.readiness_losses.push(result);
                 if let Some(unit) = self.component(&result.step_id, "").units.get_mut(target_name(result)) {
-                    unit.relapse = Some(result);
+                    unit.lost_readiness = Some(result);
                 }
             }
             Event::RecordedHook(result) => {
@@ -144,10 +144,14 @@ impl<'a> Run<'a> {
                 self.is_of_design |= is_of_design(result);
                 let component = self.component(&result.step_id, "");
                 component.result = Some(result);
-                component.state = State::of(result.outcome());
+                component.state = StateLabel::of(result.outcome());
                 // The events of the targets are complete, and these copies may have been cut to fit a message.
                 for result in &result.targets {
-                    component.units.entry(target_name(result)).or_insert(Unit { result, ended: None, relapse: None });
+                    component.units.entry(target_name(result)).or_insert(StepOnTarget {
+                        result,
+                        ended: None,
+                        lost_readiness: None,
+                    });
                 }
             }
             Event::LeftOver(left_over) => self.left_overs.push(left_over),
@@ -155,7 +159,7 @@ impl<'a> Run<'a> {
                 for row in &summary.rows {
                     self.rows.push(row);
                     let component = self.component(&row.step_id, &row.component);
-                    component.state = State::of(row.outcome());
+                    component.state = StateLabel::of(row.outcome());
                     component.because = &row.because;
                 }
                 for id in &summary.critical_path {
@@ -170,13 +174,15 @@ impl<'a> Run<'a> {
     }
 
     fn add_unit(&mut self, result: &'a TargetResult, ended: Option<Duration>) {
-        self.component(&result.step_id, "").units.insert(target_name(result), Unit { result, ended, relapse: None });
+        self.component(&result.step_id, "")
+            .units
+            .insert(target_name(result), StepOnTarget { result, ended, lost_readiness: None });
     }
 
     fn add(&mut self, id: &'a str, label: Label) -> usize {
         let ix = self.components.len();
         let units = BTreeMap::new();
-        let state = State::NO_RESULT;
+        let state = StateLabel::NO_RESULT;
         self.components.push(Component { id, label, state, is_critical: false, result: None, because: "", units });
         self.positions.insert(id, ix);
         ix
@@ -274,21 +280,22 @@ impl Component<'_> {
 
     /// Adds what the results on the targets say beyond the outcome of the step.
     fn refine_state(&mut self) {
-        let states = || self.units.values().map(|unit| State::of_target(unit.latest()));
+        let states = || self.units.values().map(|unit| StateLabel::of_target(unit.latest()));
         let hooks = self.units.values().filter(|unit| unit.result.hook.is_some());
-        let worst_hook =
-            hooks.map(|unit| State::of_target(unit.result)).min_by_key(|state| (state.tone == Tone::Good, state.tone));
+        let worst_hook = hooks
+            .map(|unit| StateLabel::of_target(unit.result))
+            .min_by_key(|state| (state.tone == Tone::Good, state.tone));
         // A recorded hook has no result as a step, and the step of a hook succeeds also if the hook did not run.
         if let Some(worst) = worst_hook
-            && [State::NO_RESULT, State::SUCCEEDED].contains(&self.state)
+            && [StateLabel::NO_RESULT, StateLabel::SUCCEEDED].contains(&self.state)
         {
             let has_run_somewhere = worst.tone == Tone::Idle && states().any(|state| state.tone == Tone::Good);
-            self.state = if has_run_somewhere { State::SUCCEEDED } else { worst };
-        } else if self.state == State::SUCCEEDED {
-            let of_success = states().filter(|state| state.tone == Tone::Good || *state == State::NOT_READY);
+            self.state = if has_run_somewhere { StateLabel::SUCCEEDED } else { worst };
+        } else if self.state == StateLabel::SUCCEEDED {
+            let of_success = states().filter(|state| state.tone == Tone::Good || *state == StateLabel::NOT_READY);
             self.state = of_success.max().unwrap_or(self.state);
-        } else if states().any(|state| state == State::DIFFERS) && states().all(|state| state.tone != Tone::Bad) {
-            self.state = State::DIFFERS;
+        } else if states().any(|state| state == StateLabel::DIFFERS) && states().all(|state| state.tone != Tone::Bad) {
+            self.state = StateLabel::DIFFERS;
         }
     }
 }

@@ -25,12 +25,12 @@ pub(crate) enum Tone {
 
 /// How a run, a component or a result has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct State {
+pub(crate) struct StateLabel {
     pub(crate) tone: Tone,
     pub(crate) text: &'static str,
 }
 
-impl State {
+impl StateLabel {
     pub(crate) const SUCCEEDED: Self = Self::new("succeeded", Tone::Good);
     pub(crate) const DIFFERS: Self = Self::new("differs", Tone::Warn);
     pub(crate) const NOT_READY: Self = Self::new("not ready", Tone::Warn);
@@ -71,14 +71,14 @@ impl State {
 }
 
 /// The order of counts and tables: what has succeeded, and then the rest by its tone.
-impl Ord for State {
+impl Ord for StateLabel {
     fn cmp(&self, other: &Self) -> Ordering {
         let key = |state: &Self| (state.tone != Tone::Good, state.tone, state.text);
         key(self).cmp(&key(other))
     }
 }
 
-impl PartialOrd for State {
+impl PartialOrd for StateLabel {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
@@ -128,10 +128,10 @@ pub(crate) fn ending(run: &RunInfo) -> String {
 }
 
 /// Returns how a run has ended with which a rollout has rolled a cluster back.
-pub(crate) fn ending_of_rollback(summary: &RunSummary) -> State {
+pub(crate) fn ending_of_rollback(summary: &RunSummary) -> StateLabel {
     let state = state_of(summary).unwrap_or("state unknown");
     let is_back = matches!(summary.state(), DeploymentState::RolledBack | DeploymentState::Untouched);
-    State::new(state, if is_back && state != STILL_DOWN { Tone::Good } else { Tone::Bad })
+    StateLabel::new(state, if is_back && state != STILL_DOWN { Tone::Good } else { Tone::Bad })
 }
 
 fn in_words(verdict: Verdict, state: Option<&str>) -> String {

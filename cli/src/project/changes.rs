@@ -14,23 +14,23 @@ use crate::{
 const MISSES: [&str; 2] = ["the patch for ", "no container has the image "];
 
 #[derive(Clone, Default)]
-pub(crate) struct Changes {
+pub(crate) struct DeploymentOverrides {
     /// The name of the deployment, and where it is written.
     name: String,
     at: At,
-    groups: Vec<Group>,
+    groups: Vec<OverrideGroup>,
 }
 
 /// Clusters that get the same changes.
 #[derive(Clone)]
-struct Group {
+struct OverrideGroup {
     clusters: Vec<String>,
     digest: Option<Digest>,
-    changes: Vec<Change>,
+    changes: Vec<OverrideEntry>,
 }
 
 #[derive(Clone)]
-pub(super) struct Change {
+pub(super) struct OverrideEntry {
     /// `patches` or `images`, and its value.
     pub(super) entry: Entry<'static>,
     /// Where it is written, if it is one patch or image of the environment.
@@ -38,21 +38,21 @@ pub(super) struct Change {
 }
 
 /// Returns `None` if there is no change.
-pub(super) fn digest_of(changes: &[Change]) -> Option<Digest> {
+pub(super) fn digest_of(changes: &[OverrideEntry]) -> Option<Digest> {
     let texts = changes.iter().map(|change| document::to_json(&change.entry.node));
     if changes.is_empty() { None } else { Some(digest::of(texts)) }
 }
 
-impl Changes {
+impl DeploymentOverrides {
     pub(super) fn new(name: &str, at: At) -> Self {
         Self { name: name.to_owned(), at, groups: Vec::new() }
     }
 
-    pub(super) fn add(&mut self, clusters: &[String], changes: Vec<Change>) {
+    pub(super) fn add(&mut self, clusters: &[String], changes: Vec<OverrideEntry>) {
         let digest = digest_of(&changes);
         match self.groups.iter_mut().find(|group| group.digest == digest) {
             Some(group) => group.clusters.extend_from_slice(clusters),
-            None => self.groups.push(Group { clusters: clusters.to_vec(), digest, changes }),
+            None => self.groups.push(OverrideGroup { clusters: clusters.to_vec(), digest, changes }),
         }
     }
 

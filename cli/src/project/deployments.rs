@@ -8,7 +8,7 @@ use switchyard_proto::v1::Problem;
 use super::{
     environment::check_quotes,
     options, order,
-    reader::{Field, Reader, field},
+    reader::{MappingField, ProjectReader, field},
     source, suggestion,
 };
 
@@ -47,7 +47,7 @@ impl Declared {
 }
 
 /// Checks the keys of the defaults and of all deployments, also of those that are for other environments.
-pub(super) fn check_all(reader: &mut Reader<'_>, project: &Map<'static>) -> Option<()> {
+pub(super) fn check_all(reader: &mut ProjectReader<'_>, project: &Map<'static>) -> Option<()> {
     if let Some(defaults) = project.get("defaults") {
         reader.fields(defaults, "`defaults`", &[options::KEYS]);
     }
@@ -76,7 +76,7 @@ pub(super) fn check_all(reader: &mut Reader<'_>, project: &Map<'static>) -> Opti
 
 /// Returns the deployments of an environment, each after its needs, and warnings about them.
 pub(super) fn read(
-    reader: &mut Reader<'_>,
+    reader: &mut ProjectReader<'_>,
     project: &Map<'static>,
     environments: &Map<'static>,
     environment: &str,
@@ -107,7 +107,7 @@ pub(super) fn read(
     Some((in_order(reader, deployments)?, warnings))
 }
 
-fn is_in(reader: &mut Reader<'_>, own: &Map<'static>, environments: &Map<'static>, environment: &str) -> bool {
+fn is_in(reader: &mut ProjectReader<'_>, own: &Map<'static>, environments: &Map<'static>, environment: &str) -> bool {
     let Some(field) = field(own, "environments") else { return true };
     let names = reader.texts(Some(field));
     for (name, at) in names.iter().filter(|(name, _)| environments.get(name).is_none()) {
@@ -118,7 +118,7 @@ fn is_in(reader: &mut Reader<'_>, own: &Map<'static>, environments: &Map<'static
     names.iter().any(|(name, _)| name == environment)
 }
 
-fn declared(reader: &mut Reader<'_>, own: &Map<'static>, defaults: &Map<'static>) -> Option<Declared> {
+fn declared(reader: &mut ProjectReader<'_>, own: &Map<'static>, defaults: &Map<'static>) -> Option<Declared> {
     let mut fields = defaults.clone();
     for entry in own.iter() {
         fields.set(entry.key.clone(), entry.node.clone());
@@ -144,7 +144,7 @@ fn declared(reader: &mut Reader<'_>, own: &Map<'static>, defaults: &Map<'static>
 }
 
 /// Reads a name as Kubernetes has them, in which `signs` may stand between letters and digits.
-fn name(reader: &mut Reader<'_>, field: Field<'_>, signs: &str) -> Option<String> {
+fn name(reader: &mut ProjectReader<'_>, field: MappingField<'_>, signs: &str) -> Option<String> {
     let name = reader.text(field)?;
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_valid = name.chars().all(|c| is_plain(c) || signs.contains(c))
@@ -159,7 +159,7 @@ fn name(reader: &mut Reader<'_>, field: Field<'_>, signs: &str) -> Option<String
 
 /// Finds the needs by their names. Returns a warning for each one that is only in other environments.
 fn link(
-    reader: &mut Reader<'_>,
+    reader: &mut ProjectReader<'_>,
     deployments: &mut [Declared],
     elsewhere: &[String],
     environment: &str,
@@ -200,7 +200,7 @@ fn link(
     warnings
 }
 
-fn in_order(reader: &mut Reader<'_>, deployments: Vec<Declared>) -> Option<Vec<Declared>> {
+fn in_order(reader: &mut ProjectReader<'_>, deployments: Vec<Declared>) -> Option<Vec<Declared>> {
     let needs: Vec<_> = deployments.iter().map(|declared| declared.needs.clone()).collect();
     let order = match order::sorted(&needs) {
         Ok(order) => order,

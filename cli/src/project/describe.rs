@@ -6,18 +6,18 @@ use switchyard_planner::document::{At, Entry, Map, Node, Value, to_json};
 use switchyard_proto::{presentable, v1::File};
 
 use super::{
-    Declared, Files, Project,
-    changes::{self, Change, Changes},
+    Declared, Project, ProjectFiles,
+    changes::{self, DeploymentOverrides, OverrideEntry},
     environment::Override,
     files::beside,
     options::Options,
-    reader::{Field, Reader, field},
+    reader::{MappingField, ProjectReader, field},
     source,
-    variables::{Cluster, has_variable},
+    variables::{ClusterVariables, has_variable},
 };
 use crate::{
     chart::values::Argument,
-    deployment::{Group, Source},
+    deployment::{ClusterGroup, DeploymentSource},
     error::Error,
 };
 
@@ -26,18 +26,18 @@ const ANY: &str = "x";
 
 /// What the project says of a deployment beside its name and its needs.
 pub(crate) struct Described {
-    pub(crate) source: Source,
-    pub(crate) groups: Vec<Group>,
-    pub(crate) changes: Changes,
+    pub(crate) source: DeploymentSource,
+    pub(crate) groups: Vec<ClusterGroup>,
+    pub(crate) changes: DeploymentOverrides,
     pub(crate) options: Options,
 }
 
 /// Reads the input of one cluster.
-struct ForCluster<'r, 'f> {
-    reader: Reader<'r>,
-    files: &'r mut Files<'f>,
-    group: Group,
-    changes: Vec<Change>,
+struct ClusterInputReader<'r, 'f> {
+    reader: ProjectReader<'r>,
+    files: &'r mut ProjectFiles<'f>,
+    group: ClusterGroup,
+    changes: Vec<OverrideEntry>,
 }
 
 impl Project<'_> {
@@ -47,15 +47,15 @@ impl Project<'_> {
         declared: &Declared,
         clusters: &[String],
         resets_values: bool,
-        files: &mut Files<'_>,
+        files: &mut ProjectFiles<'_>,
     ) -> Result<Described, Error> {
-        let mut reader = Reader::new(files.map(), &self.variables, Cluster::None);
+        let mut reader = ProjectReader::new(files.map(), &self.variables, ClusterVariables::None);
         let options = Options::for_deploy(&mut reader, &declared.fields);
         let source = source::read(&mut reader, declared, resets_values, files);
         let substitutes = field(&declared.fields, "substitute").and_then(|field| reader.flag(field)) == Some(true);
         let source = reader.finish(source).map_err(|problems| files.show(&problems))?;
 
-        let mut all = Vec::<(Group, Vec<Change>)>::new();
+        let mut all = Vec::<(ClusterGroup, Vec<OverrideEntry>)>::new();
         // The position of the group that has no variable of a cluster, by the overrides that it gets.
         let mut common = HashMap::<Vec<bool>, usize>::new();
         let overrides = &self.environment.overrides;
@@ -67,15 +67,19 @@ impl Project<'_> {
             }
             let label = |key: &str| self.fleet().label(cluster, key).map(str::to_owned);
             let name = cluster.replace('*', ANY);
-            let reader = Reader::new(files.map(), &self.variables, Cluster::Known { name: &name, label: &label });
-            let group = Group { clusters: vec![cluster.clone()], ..Group::default() };
-            let mut own = ForCluster { reader, files, group, changes: Vec::new() };
+            let reader = ProjectReader::new(
+                files.map(),
+                &self.variables,
+                ClusterVariables::Known { name: &name, label: &label },
+            );
+            let group = ClusterGroup { clusters: vec![cluster.clone()], ..ClusterGroup::default() };
+            let mut own = ClusterInputReader { reader, files, group, changes: Vec::new() };
             own.add_deployment(declared, substitutes).await?;
             for (Override { fields, .. }, _) in overrides.iter().zip(&selected).filter(|(_, is_selected)| **is_selected)
             {
                 own.add_override(fields, &self.environment.file, declared.has_chart()).await?;
             }
-            let ForCluster { reader, mut group, changes, .. } = own;
+            let ClusterInputReader { reader, mut group, changes, .. } = own;
             self.unused.borrow_mut().retain(|name| !reader.scope.used.contains(name));
             if !reader.scope.uses_cluster {
                 common.insert(selected, all.len());
@@ -86,8 +90,12 @@ impl Project<'_> {
             group.secret_values.dedup();
             all.push((group, changes));
         }
-        let mut described =
-            Described { source, groups: Vec::new(), changes: Changes::new(&declared.name, declared.at), options };
+        let mut described = Described {
+            source,
+            groups: Vec::new(),
+            changes: DeploymentOverrides::new(&declared.name, declared.at),
+            options,
+        };
         for (group, changes) in all {
             described.changes.add(&group.clusters, changes);
             described.groups.push(group);
@@ -96,8 +104,8 @@ impl Project<'_> {
     }
 
     /// Describes a deployment whose clusters know its objects.
-    pub(crate) fn describe_by_name(&self, declared: &Declared, files: &Files<'_>) -> Result<Described, Error> {
-        let mut reader = Reader::new(files.map(), &self.variables, Cluster::None);
+    pub(crate) fn describe_by_name(&self, declared: &Declared, files: &ProjectFiles<'_>) -> Result<Described, Error> {
+        let mut reader = ProjectReader::new(files.map(), &self.variables, ClusterVariables::None);
         let options = Options::for_undeploy(&mut reader, &declared.fields);
         let options = reader.finish(Some(options)).map_err(|problems| files.show(&problems))?;
         Ok(Described { options, ..Described::by_name() })
@@ -106,11 +114,16 @@ impl Project<'_> {
 
 impl Described {
     pub(crate) fn by_name() -> Self {
-        Self { source: Source::Name, groups: Vec::new(), changes: Changes::default(), options: Options::default() }
+        Self {
+            source: DeploymentSource::Name,
+            groups: Vec::new(),
+            changes: DeploymentOverrides::default(),
+            options: Options::default(),
+        }
     }
 }
 
-impl ForCluster<'_, '_> {
+impl ClusterInputReader<'_, '_> {
     async fn add_deployment(&mut self, declared: &Declared, substitutes: bool) -> Result<(), Error> {
         let fields = &declared.fields;
         for key in ["manifests", "kustomize"] {
@@ -126,7 +139,7 @@ impl ForCluster<'_, '_> {
         self.add_values(field(fields, "values"), &project).await?;
         for key in ["patches", "images"] {
             if let Some(node) = self.changes_in(fields, key) {
-                self.changes.push(Change { entry: Entry { key: key.into(), node }, of_environment: None });
+                self.changes.push(OverrideEntry { entry: Entry { key: key.into(), node }, of_environment: None });
             }
         }
         Ok(())
@@ -150,7 +163,8 @@ impl ForCluster<'_, '_> {
                 other => vec![Node::new(all.at, other)],
             };
             for node in each {
-                self.changes.push(Change { of_environment: Some(node.at), entry: Entry { key: key.into(), node } });
+                self.changes
+                    .push(OverrideEntry { of_environment: Some(node.at), entry: Entry { key: key.into(), node } });
             }
         }
         Ok(())
@@ -191,7 +205,7 @@ impl ForCluster<'_, '_> {
     }
 
     /// Paths are relative to `file`.
-    async fn add_values(&mut self, values: Option<Field<'_>>, file: &Path) -> Result<(), Error> {
+    async fn add_values(&mut self, values: Option<MappingField<'_>>, file: &Path) -> Result<(), Error> {
         for node in self.reader.items(values) {
             let argument = match &node.value {
                 Value::Map(_) => {

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use switchyard_planner::document::{At, Entry, Map, Node, Value};
 
 use super::{
-    Declared, Extent, Files, is_word,
-    reader::{Field, Reader, field},
+    Declared, Extent, ProjectFiles, is_word,
+    reader::{MappingField, ProjectReader, field},
     suggestion,
-    variables::{Cluster, Variables},
+    variables::{ClusterVariables, Variables},
 };
 use crate::{deployment::fleet::Fleet, error::Error};
 
@@ -34,7 +34,7 @@ pub(super) struct Override {
 }
 
 /// Checks the keys of all environments.
-pub(super) fn check_all(reader: &mut Reader<'_>, environments: Field<'_>) -> Option<()> {
+pub(super) fn check_all(reader: &mut ProjectReader<'_>, environments: MappingField<'_>) -> Option<()> {
     let example = "{prod: {clusters: [{name: CONTEXT}]}}";
     let Some(all) = environments.node.as_map().filter(|all| !all.is_empty()) else {
         return reader
@@ -91,7 +91,7 @@ impl<'a> Environment<'a> {
         deployments: &[Declared],
         variables: &Variables,
         extent: Extent,
-        files: &mut Files<'a>,
+        files: &mut ProjectFiles<'a>,
     ) -> Result<Self, Error> {
         let mut file = files.project().to_owned();
         let mut root = node.clone();
@@ -99,14 +99,14 @@ impl<'a> Environment<'a> {
             fields.remove("vars");
         }
         if let Some(named) = node.as_map().and_then(|fields| field(fields, "fleet")) {
-            let mut reader = Reader::new(files.map(), variables, Cluster::None);
+            let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
             let name = reader.text(named);
             file = files.path(Path::new(&reader.finish(name).map_err(|problems| files.show(&problems))?));
             root = files.document(&file, Some(named.node.at)).await?.root;
         }
         let used =
             super::variables::names_in(&switchyard_planner::document::to_json(&root)).map(str::to_owned).collect();
-        let mut reader = Reader::new(files.map(), variables, Cluster::None);
+        let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
         let mut overrides = Vec::new();
         if let Value::Map(fields) = &mut root.value {
             if extent == Extent::Names {
@@ -115,8 +115,8 @@ impl<'a> Environment<'a> {
             overrides = take_overrides(&mut reader, fields);
             add_selectors(fields, deployments, root.at);
             for entry in &mut fields.0 {
-                let cluster = if entry.key == "stages" { Cluster::LeftAlone } else { Cluster::None };
-                let mut of_key = Reader::new(files.map(), variables, cluster);
+                let cluster = if entry.key == "stages" { ClusterVariables::LeftAlone } else { ClusterVariables::None };
+                let mut of_key = ProjectReader::new(files.map(), variables, cluster);
                 if entry.key != "overrides" {
                     check_quotes(&mut of_key, &entry.node);
                     entry.node = of_key.resolve(&entry.node).unwrap_or_else(|| entry.node.clone());
@@ -132,7 +132,7 @@ impl<'a> Environment<'a> {
 }
 
 /// Leaves only the selectors and the unknown keys of the overrides in a fleet, which is then checked without knowing a cluster.
-fn take_overrides(reader: &mut Reader<'_>, fleet: &mut Map<'static>) -> Vec<Override> {
+fn take_overrides(reader: &mut ProjectReader<'_>, fleet: &mut Map<'static>) -> Vec<Override> {
     let Some(Node { value: Value::List(items), .. }) = fleet.get_mut("overrides") else { return Vec::new() };
     let mut overrides = Vec::new();
     for item in items {
@@ -165,7 +165,7 @@ fn add_selectors(fleet: &mut Map<'static>, deployments: &[Declared], at: At) {
 }
 
 /// Refuses a selector whose `!` YAML has taken for a tag: `! canary` would be read as `canary`, its opposite.
-pub(super) fn check_quotes(reader: &mut Reader<'_>, node: &Node<'static>) {
+pub(super) fn check_quotes(reader: &mut ProjectReader<'_>, node: &Node<'static>) {
     for item in node.as_list().unwrap_or_default() {
         check_quotes(reader, item);
     }

@@ -20,19 +20,19 @@ use crate::{
     source_map::SourceMap,
 };
 
-pub(crate) struct Files<'a> {
+pub(crate) struct ProjectFiles<'a> {
     project: PathBuf,
     sops: Sops<'a>,
     /// What was encrypted in the project, its fleet and its variables. A deployment only gets those that it uses.
     secret_values: BTreeSet<String>,
-    manifests: HashMap<PathBuf, Rc<Decrypted<Vec<File>>>>,
-    values: HashMap<PathBuf, Rc<Decrypted<Argument>>>,
+    manifests: HashMap<PathBuf, Rc<DecryptedInput<Vec<File>>>>,
+    values: HashMap<PathBuf, Rc<DecryptedInput<Argument>>>,
     parsed: HashMap<File, Rc<[Node<'static>]>>,
     is_json: bool,
     screen: &'a Screen,
 }
 
-pub(super) struct Decrypted<T> {
+pub(super) struct DecryptedInput<T> {
     pub(super) content: T,
     pub(super) secret_values: Vec<String>,
 }
@@ -43,7 +43,7 @@ pub(super) struct Document {
     pub(super) is_encrypted: bool,
 }
 
-impl<'a> Files<'a> {
+impl<'a> ProjectFiles<'a> {
     pub(crate) fn new(project: &Path, sops: Sops<'a>, is_json: bool, screen: &'a Screen) -> Self {
         Self {
             project: project.to_owned(),
@@ -113,7 +113,7 @@ impl<'a> Files<'a> {
         path: &Path,
         is_kustomization: bool,
         named_at: At,
-    ) -> Result<Rc<Decrypted<Vec<File>>>, Error> {
+    ) -> Result<Rc<DecryptedInput<Vec<File>>>, Error> {
         if !self.manifests.contains_key(path) {
             let read = if is_kustomization || kustomize::is_kustomization(path) {
                 kustomize::build(path, &mut self.sops).await.map(|built| vec![built])
@@ -124,17 +124,17 @@ impl<'a> Files<'a> {
             let project = self.project.canonicalize().ok();
             content.retain(|file| project.is_none() || Path::new(&file.name).canonicalize().ok() != project);
             let secret_values = self.sops.take_secret_values();
-            self.manifests.insert(path.to_owned(), Rc::new(Decrypted { content, secret_values }));
+            self.manifests.insert(path.to_owned(), Rc::new(DecryptedInput { content, secret_values }));
         }
         Ok(self.manifests[path].clone())
     }
 
-    pub(super) async fn values(&mut self, path: &Path, named_at: At) -> Result<Rc<Decrypted<Argument>>, Error> {
+    pub(super) async fn values(&mut self, path: &Path, named_at: At) -> Result<Rc<DecryptedInput<Argument>>, Error> {
         if !self.values.contains_key(path) {
             let read = Argument::read(path, &Tls::default(), &mut self.sops).await;
             let content = read.map_err(|error| self.at_its_name(error, Some(named_at)))?;
             let secret_values = self.sops.take_secret_values();
-            self.values.insert(path.to_owned(), Rc::new(Decrypted { content, secret_values }));
+            self.values.insert(path.to_owned(), Rc::new(DecryptedInput { content, secret_values }));
         }
         Ok(self.values[path].clone())
     }

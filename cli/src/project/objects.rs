@@ -37,27 +37,27 @@ struct Manifest {
 struct Spec {
     group: String,
     scope: String,
-    names: Names,
-    versions: Vec<Version>,
+    names: CrdSpecNames,
+    versions: Vec<CrdSpecVersion>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Names {
+struct CrdSpecNames {
     kind: String,
     plural: String,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Version {
+struct CrdSpecVersion {
     name: String,
     served: bool,
 }
 
 /// An object on a cluster.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Key {
+struct ClusterObjectKey {
     cluster: String,
     group: String,
     label: Label,
@@ -65,8 +65,8 @@ struct Key {
 
 /// Which deployment holds each object.
 #[derive(Default)]
-pub(crate) struct Holders {
-    by_object: HashMap<Key, usize>,
+pub(crate) struct ObjectOwners {
+    by_object: HashMap<ClusterObjectKey, usize>,
     /// Group and kind of the custom resources that have no namespace.
     cluster_scoped: HashSet<(String, String)>,
 }
@@ -169,7 +169,7 @@ impl Crd {
     }
 }
 
-impl Holders {
+impl ObjectOwners {
     /// A plan gives every custom resource a namespace, so the scope of its kind is taken from the CRDs that are `provided`.
     pub(crate) fn new<'p>(provided: impl Iterator<Item = &'p Provided>) -> Self {
         let specs = provided.flat_map(|own| &own.crds).map(|crd| &crd.spec).filter(|spec| spec.scope == "Cluster");
@@ -204,18 +204,18 @@ impl Holders {
         }
         // Its CRD may not be in the project, and the plan has then given it a namespace.
         let is_cluster_scoped = std::mem::take(&mut key.label.namespace).is_empty();
-        let is_same = |other: &Key| {
+        let is_same = |other: &ClusterObjectKey| {
             (&other.cluster, &other.group, &other.label.kind, &other.label.name)
                 == (&key.cluster, &key.group, &key.label.kind, &key.label.name)
         };
         self.by_object.iter().find(|(other, _)| is_cluster_scoped && is_same(other)).map(|(_, &holder)| holder)
     }
 
-    fn key(&self, cluster: &str, api_version: &str, mut label: Label) -> Key {
+    fn key(&self, cluster: &str, api_version: &str, mut label: Label) -> ClusterObjectKey {
         let group = group_of(api_version).to_owned();
         if self.cluster_scoped.contains(&(group.clone(), label.kind.clone())) {
             label.namespace.clear();
         }
-        Key { cluster: cluster.to_owned(), group, label }
+        ClusterObjectKey { cluster: cluster.to_owned(), group, label }
     }
 }

@@ -8,7 +8,7 @@ use switchyard_proto::{
     v1::{Existing, Hooks, RunOptions},
 };
 
-use super::reader::{Reader, field};
+use super::reader::{ProjectReader, field};
 use crate::args::step_timeout;
 
 /// The keys that `defaults` can have too.
@@ -52,7 +52,7 @@ pub(crate) struct Options {
 
 impl Options {
     /// Reads only those that count for an undeploy, which must not need the variables of the others.
-    pub(super) fn for_undeploy(reader: &mut Reader<'_>, fields: &Map<'static>) -> Self {
+    pub(super) fn for_undeploy(reader: &mut ProjectReader<'_>, fields: &Map<'static>) -> Self {
         Self {
             timeout: field(fields, "timeout").and_then(|field| reader.duration(field, LONGEST_STEP)),
             hooks: field(fields, "hooks").and_then(|field| reader.choice(field, &HOOKS)),
@@ -60,7 +60,7 @@ impl Options {
         }
     }
 
-    pub(super) fn for_deploy(reader: &mut Reader<'_>, fields: &Map<'static>) -> Self {
+    pub(super) fn for_deploy(reader: &mut ProjectReader<'_>, fields: &Map<'static>) -> Self {
         let Self { timeout, hooks, .. } = Self::for_undeploy(reader, fields);
         let mut flag = |key| field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false);
         Self {

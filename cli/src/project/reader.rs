@@ -5,12 +5,12 @@ use std::time::Duration;
 use switchyard_planner::document::{At, Map, Node, Value};
 use switchyard_proto::v1::Problem;
 
-use super::variables::{Cluster, Mistake, Scope, Variables};
+use super::variables::{ClusterVariables, Mistake, Scope, Variables};
 use crate::source_map::SourceMap;
 
 const MAX_PROBLEMS: usize = 100;
 
-pub(super) struct Reader<'a> {
+pub(super) struct ProjectReader<'a> {
     pub(super) map: &'a SourceMap,
     pub(super) scope: Scope<'a>,
     pub(super) problems: Vec<Problem>,
@@ -18,18 +18,18 @@ pub(super) struct Reader<'a> {
 
 /// The value of a key.
 #[derive(Clone, Copy)]
-pub(super) struct Field<'n> {
+pub(super) struct MappingField<'n> {
     pub(super) key: &'n str,
     pub(super) node: &'n Node<'static>,
 }
 
 /// Returns `None` if the key is absent.
-pub(super) fn field<'n>(map: &'n Map<'static>, key: &'n str) -> Option<Field<'n>> {
-    map.get(key).map(|node| Field { key, node })
+pub(super) fn field<'n>(map: &'n Map<'static>, key: &'n str) -> Option<MappingField<'n>> {
+    map.get(key).map(|node| MappingField { key, node })
 }
 
-impl<'a> Reader<'a> {
-    pub(super) fn new(map: &'a SourceMap, variables: &'a Variables, cluster: Cluster<'a>) -> Self {
+impl<'a> ProjectReader<'a> {
+    pub(super) fn new(map: &'a SourceMap, variables: &'a Variables, cluster: ClusterVariables<'a>) -> Self {
         Self { map, scope: Scope::new(variables, cluster), problems: Vec::new() }
     }
 
@@ -70,13 +70,13 @@ impl<'a> Reader<'a> {
         resolved
     }
 
-    pub(super) fn text(&mut self, field: Field<'_>) -> Option<String> {
+    pub(super) fn text(&mut self, field: MappingField<'_>) -> Option<String> {
         let node = self.resolve(field.node)?;
-        self.plain_text(Field { node: &node, ..field })
+        self.plain_text(MappingField { node: &node, ..field })
     }
 
     /// Does the same for a value whose variables have been replaced.
-    pub(super) fn plain_text(&mut self, field: Field<'_>) -> Option<String> {
+    pub(super) fn plain_text(&mut self, field: MappingField<'_>) -> Option<String> {
         match field.node.as_str() {
             Some("") => self.refuse(field.node.at, format!("`{}` is empty; give it a value, or remove it", field.key)),
             Some(text) => Some(text.to_owned()),
@@ -88,18 +88,18 @@ impl<'a> Reader<'a> {
     }
 
     /// Takes a number too. The version 1.10 stays as it is written.
-    pub(super) fn version(&mut self, field: Field<'_>) -> Option<String> {
+    pub(super) fn version(&mut self, field: MappingField<'_>) -> Option<String> {
         if matches!(field.node.value, Value::Number(_)) && !self.map.written(field.node.at).is_empty() {
             return Some(self.map.written(field.node.at));
         }
         match self.resolve(field.node)? {
             Node { value: Value::Number(number), .. } => Some(number.into_owned()),
-            node => self.plain_text(Field { node: &node, ..field }),
+            node => self.plain_text(MappingField { node: &node, ..field }),
         }
     }
 
     /// Returns the items of a list, with their variables replaced. One value stands for a list of it.
-    pub(super) fn items(&mut self, field: Option<Field<'_>>) -> Vec<Node<'static>> {
+    pub(super) fn items(&mut self, field: Option<MappingField<'_>>) -> Vec<Node<'static>> {
         match field.and_then(|field| self.resolve(field.node)) {
             Some(Node { value: Value::List(items), .. }) => items,
             other => other.into_iter().collect(),
@@ -107,23 +107,23 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the strings of a list, each with its position.
-    pub(super) fn texts(&mut self, field: Option<Field<'_>>) -> Vec<(String, At)> {
+    pub(super) fn texts(&mut self, field: Option<MappingField<'_>>) -> Vec<(String, At)> {
         let key = field.map_or("", |field| field.key);
         let items = self.items(field);
-        items.iter().filter_map(|node| Some((self.plain_text(Field { key, node })?, node.at))).collect()
+        items.iter().filter_map(|node| Some((self.plain_text(MappingField { key, node })?, node.at))).collect()
     }
 
-    pub(super) fn flag(&mut self, field: Field<'_>) -> Option<bool> {
+    pub(super) fn flag(&mut self, field: MappingField<'_>) -> Option<bool> {
         let node = self.resolve(field.node)?;
         match &node.value {
             Value::Bool(flag) => Some(*flag),
             // A flag and an environment variable only have text.
             Value::String(text) if node.value != field.node.value && text.parse::<bool>().is_ok() => text.parse().ok(),
-            _ => self.wrong(Field { node: &node, ..field }, "true or false"),
+            _ => self.wrong(MappingField { node: &node, ..field }, "true or false"),
         }
     }
 
-    pub(super) fn number(&mut self, field: Field<'_>, most: u32) -> Option<u32> {
+    pub(super) fn number(&mut self, field: MappingField<'_>, most: u32) -> Option<u32> {
         let node = self.resolve(field.node)?;
         let text = match &node.value {
             Value::Number(text) => text,
@@ -134,7 +134,7 @@ impl<'a> Reader<'a> {
         number.or_else(|| self.refuse(node.at, format!("`{}` must be a whole number from 0 to {most}", field.key)))
     }
 
-    pub(super) fn duration(&mut self, field: Field<'_>, longest: Duration) -> Option<Duration> {
+    pub(super) fn duration(&mut self, field: MappingField<'_>, longest: Duration) -> Option<Duration> {
         let node = self.resolve(field.node)?;
         let duration = node.as_str().and_then(|text| humantime::parse_duration(text).ok());
         duration.filter(|duration| !duration.is_zero() && *duration <= longest).or_else(|| {
@@ -146,7 +146,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    pub(super) fn choice<T: Copy>(&mut self, field: Field<'_>, choices: &[(&str, T)]) -> Option<T> {
+    pub(super) fn choice<T: Copy>(&mut self, field: MappingField<'_>, choices: &[(&str, T)]) -> Option<T> {
         let text = self.text(field)?;
         choices.iter().find(|(name, _)| *name == text).map(|(_, choice)| *choice).or_else(|| {
             let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
@@ -154,7 +154,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    pub(super) fn wrong<T>(&mut self, Field { key, node }: Field<'_>, wanted: &str) -> Option<T> {
+    pub(super) fn wrong<T>(&mut self, MappingField { key, node }: MappingField<'_>, wanted: &str) -> Option<T> {
         self.refuse(node.at, format!("`{key}` is {}; it must be {wanted}", node.value.type_name()))
     }
 

@@ -32,7 +32,7 @@ pub(crate) struct Owner<'a> {
 
 /// What names a deployment on a cluster.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct NamespacedName<'a> {
     pub(crate) name: &'a str,
     pub(crate) namespace: &'a str,
 }
@@ -72,7 +72,7 @@ fn name_of(deployment: &v1::Deployment) -> &str {
     deployment.labels.get(NAME_LABEL).unwrap_or(&deployment.name)
 }
 
-impl Place<'_> {
+impl NamespacedName<'_> {
     /// Reports whether a run with this name and default namespace works on a recorded deployment.
     fn is_that_of(self, deployment: &v1::Deployment) -> bool {
         let namespaces = [&deployment.default_namespace, &deployment.namespace];
@@ -103,18 +103,22 @@ impl Records {
         }
     }
 
-    pub(crate) fn find(&self, place: Place<'_>, cluster: &str) -> Option<&v1::Deployment> {
+    pub(crate) fn find(&self, place: NamespacedName<'_>, cluster: &str) -> Option<&v1::Deployment> {
         let here = || self.on(cluster).iter().filter(|deployment| place.is_that_of(deployment));
         here().find(|deployment| deployment.default_namespace == place.namespace).or_else(|| here().next())
     }
 
     /// Reports whether the last run of a deployment has deployed it in full.
-    pub(crate) fn is_deployed(&self, place: Place<'_>, cluster: &str) -> bool {
+    pub(crate) fn is_deployed(&self, place: NamespacedName<'_>, cluster: &str) -> bool {
         self.find(place, cluster).is_some_and(|deployment| deployment.state() == DeploymentState::Deployed)
     }
 
     /// Returns what a list of one deployment would return; `None` if only such a list can tell.
-    pub(crate) fn listed(&self, place: Place<'_>, clusters: &[String]) -> Option<Vec<ListDeploymentsResponse>> {
+    pub(crate) fn listed(
+        &self,
+        place: NamespacedName<'_>,
+        clusters: &[String],
+    ) -> Option<Vec<ListDeploymentsResponse>> {
         let mut listed = Vec::new();
         for cluster in clusters {
             if self.unread.contains_key(cluster) || self.limited.contains_key(cluster) {
@@ -148,7 +152,7 @@ impl Records {
         &self,
         owner: Owner<'_>,
         clusters: &[String],
-        wanted: impl Fn(&str) -> Vec<Place<'p>>,
+        wanted: impl Fn(&str) -> Vec<NamespacedName<'p>>,
     ) -> Vec<Removed> {
         let mut removed = BTreeMap::new();
         for cluster in clusters {
@@ -205,8 +209,9 @@ mod tests {
             recorded("east", "staged", "shop", Some(Owner { environment: "staging", ..PROD }), 0),
             recorded("east", "theirs", "shop", Some(Owner { project: "other", ..PROD }), 0),
         ]);
-        let wanted =
-            |cluster: &str| if cluster == "east" { vec![Place { name: "shop", namespace: "shop" }] } else { vec![] };
+        let wanted = |cluster: &str| {
+            if cluster == "east" { vec![NamespacedName { name: "shop", namespace: "shop" }] } else { vec![] }
+        };
 
         let removed = records.removed(PROD, &["east".into(), "west".into()], wanted);
 

@@ -7,16 +7,16 @@ use super::order::reversed;
 pub(crate) struct Schedule {
     /// For each deployment, those that wait for it.
     waiting: Vec<Vec<usize>>,
-    states: Vec<State>,
+    states: Vec<ScheduleState>,
     ready: BTreeSet<usize>,
     /// Number of deployments that may still start beside those in progress.
     room: usize,
-    on_failure: OnFailure,
+    on_failure: ProjectFailurePolicy,
 }
 
 /// What the other deployments do once one has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OnFailure {
+pub(crate) enum ProjectFailurePolicy {
     /// Those that do not wait for it go on.
     Continue,
     Stop,
@@ -32,7 +32,7 @@ pub(crate) enum Event {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Command {
+pub(crate) enum ScheduleCommand {
     Start(usize),
     /// The deployment ends without having started.
     Skip(usize, Skipped),
@@ -47,7 +47,7 @@ pub(crate) enum Skipped {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum ScheduleState {
     Pending { waits_for: usize },
     Started,
     Skipped,
@@ -55,10 +55,10 @@ enum State {
 
 impl Schedule {
     /// `after` has for each deployment those that it waits for. At most `at_once` are in progress.
-    pub(crate) fn new(after: &[Vec<usize>], at_once: usize, on_failure: OnFailure) -> Self {
+    pub(crate) fn new(after: &[Vec<usize>], at_once: usize, on_failure: ProjectFailurePolicy) -> Self {
         Self {
             waiting: reversed(after),
-            states: after.iter().map(|earlier| State::Pending { waits_for: earlier.len() }).collect(),
+            states: after.iter().map(|earlier| ScheduleState::Pending { waits_for: earlier.len() }).collect(),
             ready: (0..after.len()).filter(|&position| after[position].is_empty()).collect(),
             room: at_once.max(1),
             on_failure,
@@ -66,7 +66,7 @@ impl Schedule {
     }
 
     #[must_use]
-    pub(crate) fn handle(&mut self, event: Event) -> Vec<Command> {
+    pub(crate) fn handle(&mut self, event: Event) -> Vec<ScheduleCommand> {
         let mut commands = Vec::new();
         match event {
             Event::Began => {}
@@ -77,7 +77,7 @@ impl Schedule {
             Event::Failed(ended) => {
                 self.room += 1;
                 self.withhold(ended, &mut commands);
-                if self.on_failure == OnFailure::Stop {
+                if self.on_failure == ProjectFailurePolicy::Stop {
                     self.stop(&mut commands);
                 }
             }
@@ -87,15 +87,15 @@ impl Schedule {
             && let Some(next) = self.ready.pop_first()
         {
             self.room -= 1;
-            self.states[next] = State::Started;
-            commands.push(Command::Start(next));
+            self.states[next] = ScheduleState::Started;
+            commands.push(ScheduleCommand::Start(next));
         }
         commands
     }
 
     fn release(&mut self, ended: usize) {
         for &later in &self.waiting[ended] {
-            if let State::Pending { waits_for } = &mut self.states[later] {
+            if let ScheduleState::Pending { waits_for } = &mut self.states[later] {
                 *waits_for -= 1;
                 if *waits_for == 0 {
                     self.ready.insert(later);
@@ -104,23 +104,23 @@ impl Schedule {
         }
     }
 
-    fn withhold(&mut self, because: usize, commands: &mut Vec<Command>) {
+    fn withhold(&mut self, because: usize, commands: &mut Vec<ScheduleCommand>) {
         let mut open = self.waiting[because].clone();
         while let Some(later) = open.pop() {
-            if matches!(self.states[later], State::Pending { .. }) {
-                self.states[later] = State::Skipped;
-                commands.push(Command::Skip(later, Skipped::Withheld { because }));
+            if matches!(self.states[later], ScheduleState::Pending { .. }) {
+                self.states[later] = ScheduleState::Skipped;
+                commands.push(ScheduleCommand::Skip(later, Skipped::Withheld { because }));
                 open.extend(&self.waiting[later]);
             }
         }
     }
 
-    fn stop(&mut self, commands: &mut Vec<Command>) {
+    fn stop(&mut self, commands: &mut Vec<ScheduleCommand>) {
         self.ready.clear();
         for (position, state) in self.states.iter_mut().enumerate() {
-            if matches!(state, State::Pending { .. }) {
-                *state = State::Skipped;
-                commands.push(Command::Skip(position, Skipped::Stopped));
+            if matches!(state, ScheduleState::Pending { .. }) {
+                *state = ScheduleState::Skipped;
+                commands.push(ScheduleCommand::Skip(position, Skipped::Stopped));
             }
         }
     }
@@ -155,7 +155,7 @@ mod tests {
         fn needs_come_first_only_dependents_are_withheld_and_each_ends_once(
             project in projects(),
             at_once in 1..6usize,
-            on_failure in prop::sample::select(vec![OnFailure::Continue, OnFailure::Stop]),
+            on_failure in prop::sample::select(vec![ProjectFailurePolicy::Continue, ProjectFailurePolicy::Stop]),
             interrupt_at in prop::option::of(0..16usize),
             is_undeploy in any::<bool>(),
         ) {
@@ -169,20 +169,20 @@ mod tests {
             let mut is_stopped = false;
             let mut event = if interrupt_at == Some(0) { Event::Interrupted } else { Event::Began };
             for step in 1.. {
-                is_stopped |= event == Event::Interrupted || (matches!(event, Event::Failed(_)) && on_failure == OnFailure::Stop);
+                is_stopped |= event == Event::Interrupted || (matches!(event, Event::Failed(_)) && on_failure == ProjectFailurePolicy::Stop);
                 for command in schedule.handle(event) {
-                    let (Command::Start(position) | Command::Skip(position, _)) = command;
+                    let (ScheduleCommand::Start(position) | ScheduleCommand::Skip(position, _)) = command;
                     prop_assert_eq!(seen[position], Seen::Nothing);
                     seen[position] = match command {
-                        Command::Start(_) => {
+                        ScheduleCommand::Start(_) => {
                             prop_assert!(!is_stopped && after[position].iter().all(|&need| seen[need] == Seen::Succeeded));
                             Seen::Running
                         }
-                        Command::Skip(_, why @ Skipped::Withheld { because }) => {
+                        ScheduleCommand::Skip(_, why @ Skipped::Withheld { because }) => {
                             prop_assert!(seen[because] == Seen::Failed && all_needs(&after, &[position]).contains(&because));
                             Seen::Skipped(why)
                         }
-                        Command::Skip(_, Skipped::Stopped) => {
+                        ScheduleCommand::Skip(_, Skipped::Stopped) => {
                             prop_assert!(is_stopped);
                             Seen::Skipped(Skipped::Stopped)
                         }

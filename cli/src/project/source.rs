@@ -6,12 +6,12 @@ use switchyard_planner::document::{At, Map};
 use switchyard_proto::presentable;
 
 use super::{
-    Declared, Files,
-    reader::{Reader, field},
+    Declared, ProjectFiles,
+    reader::{ProjectReader, field},
 };
 use crate::{
     args,
-    deployment::{ChartSource, Source},
+    deployment::{ChartSource, DeploymentSource},
 };
 
 pub(super) const KEYS_OF_FILES: &[&str] = &["manifests", "kustomize", "substitute"];
@@ -36,7 +36,7 @@ pub(super) const KEYS_OF_A_CHART: &[&str] = &[
 const REQUIRED: [(&str, &str); 3] = [("password", "username"), ("keyring", "verify"), ("passCredentials", "repo")];
 
 /// Checks that a deployment has one kind of source, and no key of the other.
-pub(super) fn check_keys(reader: &mut Reader<'_>, fields: &Map<'static>, at: At) {
+pub(super) fn check_keys(reader: &mut ProjectReader<'_>, fields: &Map<'static>, at: At) {
     let has = |key: &str| fields.get(key).is_some();
     if !has("chart") && !has("manifests") && !has("kustomize") {
         reader.refuse::<()>(at, "a deployment needs `manifests`, `kustomize` or `chart`");
@@ -60,23 +60,23 @@ pub(super) fn check_keys(reader: &mut Reader<'_>, fields: &Map<'static>, at: At)
 
 /// Returns the source without the files and the values, which may differ between clusters.
 pub(super) fn read(
-    reader: &mut Reader<'_>,
+    reader: &mut ProjectReader<'_>,
     declared: &Declared,
     resets_values: bool,
-    files: &Files<'_>,
-) -> Option<Source> {
+    files: &ProjectFiles<'_>,
+) -> Option<DeploymentSource> {
     let fields = &declared.fields;
     let Some(chart) = field(fields, "chart") else {
         let has_only_kustomize = !declared.has_manifests() && declared.own.get("namespace").is_some();
         let namespace_setting = has_only_kustomize.then_some("the deployment's `namespace`");
-        return Some(Source::Files { files: Vec::new(), namespace_setting });
+        return Some(DeploymentSource::Files { files: Vec::new(), namespace_setting });
     };
     let [repo, username, password, keyring, ca_file] =
         ["repo", "username", "password", "keyring", "caFile"].map(|key| reader.text(field(fields, key)?));
     let version = field(fields, "version").and_then(|field| reader.version(field));
     let mut flag = |key| field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false);
     let path = |name: String| files.path(Path::new(&name));
-    let flags = args::Chart {
+    let flags = args::ChartArgs {
         version,
         repo,
         username,
@@ -91,15 +91,15 @@ pub(super) fn read(
         plain_http: flag("plainHttp"),
         // The values of the file are all there are, also if it lists none.
         reset_values: resets_values || fields.get("values").is_some(),
-        ..args::Chart::default()
+        ..args::ChartArgs::default()
     };
     let name = reader.text(chart)?;
     let reference = if flags.repo.is_some() { name.into() } else { reference(reader, &name, chart.node.at, files)? };
-    Some(Source::Chart(Box::new(ChartSource::without_values(&reference, flags))))
+    Some(DeploymentSource::Chart(Box::new(ChartSource::without_values(&reference, flags))))
 }
 
 /// Returns the path of a chart that is beside the project, or else its name for helm.
-fn reference(reader: &mut Reader<'_>, name: &str, at: At, files: &Files<'_>) -> Option<PathBuf> {
+fn reference(reader: &mut ProjectReader<'_>, name: &str, at: At, files: &ProjectFiles<'_>) -> Option<PathBuf> {
     let path = files.path(Path::new(name));
     // A chart with this path in the current folder is not the one that the file means.
     let may_be_in_a_repository =

@@ -33,7 +33,7 @@ pub(super) struct Variable {
 
 /// What the variables of a cluster stand for.
 #[derive(Clone, Copy)]
-pub(super) enum Cluster<'a> {
+pub(super) enum ClusterVariables<'a> {
     /// The value is the same for all clusters.
     None,
     /// The executor replaces them, as in the query of a check.
@@ -56,7 +56,7 @@ pub(super) struct Mistake {
 /// Replaces variables for one cluster, and notes what was used.
 pub(super) struct Scope<'a> {
     variables: &'a Variables,
-    cluster: Cluster<'a>,
+    cluster: ClusterVariables<'a>,
     pub(super) uses_cluster: bool,
     pub(super) used: Vec<String>,
     pub(super) mistakes: Vec<Mistake>,
@@ -144,7 +144,7 @@ fn pieces(text: &str) -> Vec<Piece<'_>> {
 }
 
 impl<'a> Scope<'a> {
-    pub(super) fn new(variables: &'a Variables, cluster: Cluster<'a>) -> Self {
+    pub(super) fn new(variables: &'a Variables, cluster: ClusterVariables<'a>) -> Self {
         Self {
             variables,
             cluster,
@@ -246,13 +246,15 @@ impl<'a> Scope<'a> {
                     Unset::Because(format!("the environment variable {name} is not set; export it before the command"))
                 })
             }
-            (Reference::ClusterName | Reference::ClusterLabel(_), Cluster::LeftAlone) => Ok(text(written)),
-            (Reference::ClusterName | Reference::ClusterLabel(_), Cluster::None) => Err(Unset::Because(format!(
-                "{written} cannot be used for this value, which is the same for all clusters; it works in paths of manifests and \
+            (Reference::ClusterName | Reference::ClusterLabel(_), ClusterVariables::LeftAlone) => Ok(text(written)),
+            (Reference::ClusterName | Reference::ClusterLabel(_), ClusterVariables::None) => {
+                Err(Unset::Because(format!(
+                    "{written} cannot be used for this value, which is the same for all clusters; it works in paths of manifests and \
                  values, in their content, and in patches and images"
-            ))),
-            (Reference::ClusterName, Cluster::Known { name, .. }) => Ok(text(name)),
-            (Reference::ClusterLabel(key), Cluster::Known { name, label }) => label(key)
+                )))
+            }
+            (Reference::ClusterName, ClusterVariables::Known { name, .. }) => Ok(text(name)),
+            (Reference::ClusterLabel(key), ClusterVariables::Known { name, label }) => label(key)
                 .map(|value| text(&value))
                 .ok_or_else(|| Unset::Because(format!("cluster {name} has no label {key}; add it in `clusters`"))),
         }
@@ -322,7 +324,7 @@ mod tests {
 
     fn substituted(variables: &Variables, node: &Node<'static>) -> Result<String, String> {
         let label = |key: &str| (key == "a.example/region").then(|| "eu".to_owned());
-        let mut scope = Scope::new(variables, Cluster::Known { name: "east", label: &label });
+        let mut scope = Scope::new(variables, ClusterVariables::Known { name: "east", label: &label });
         scope.substitute(node).map(|node| to_json(&node)).ok_or_else(|| scope.mistakes[0].message.clone())
     }
 

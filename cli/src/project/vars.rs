@@ -5,9 +5,9 @@ use std::path::Path;
 use switchyard_planner::document::{At, Node, Value};
 
 use super::{
-    Files,
-    reader::{Field, Reader},
-    variables::{Cluster, Variable, Variables, is_name},
+    ProjectFiles,
+    reader::{MappingField, ProjectReader},
+    variables::{ClusterVariables, Variable, Variables, is_name},
 };
 use crate::error::Error;
 
@@ -17,7 +17,7 @@ pub(super) async fn add(
     variables: &mut Variables,
     vars: &Node<'static>,
     given: &[(String, String)],
-    files: &mut Files<'_>,
+    files: &mut ProjectFiles<'_>,
 ) -> Result<(), Error> {
     for item in vars.as_list().unwrap_or(std::slice::from_ref(vars)) {
         let mut is_literal = false;
@@ -25,14 +25,14 @@ pub(super) async fn add(
         if item.as_str().is_some() {
             let mut so_far = variables.clone();
             set(&mut so_far, given);
-            let mut reader = Reader::new(files.map(), &so_far, Cluster::None);
-            let name = reader.text(Field { key: "vars", node: item });
+            let mut reader = ProjectReader::new(files.map(), &so_far, ClusterVariables::None);
+            let name = reader.text(MappingField { key: "vars", node: item });
             let name = reader.finish(name).map_err(|problems| files.show(&problems))?;
             let document = files.document(&files.path(Path::new(&name)), Some(item.at)).await?;
             is_literal = document.is_encrypted;
             map = document.root;
         }
-        let mut reader = Reader::new(files.map(), variables, Cluster::None);
+        let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
         let declared = declared(&mut reader, map, is_literal);
         let declared = reader.finish(declared).map_err(|problems| files.show(&problems))?;
         variables.declared.extend(declared);
@@ -56,9 +56,9 @@ fn is_integer(text: &str) -> bool {
     text.parse::<i64>().is_ok_and(|number| number.to_string() == text)
 }
 
-fn declared(reader: &mut Reader<'_>, node: Node<'static>, is_literal: bool) -> Option<Vec<(String, Variable)>> {
+fn declared(reader: &mut ProjectReader<'_>, node: Node<'static>, is_literal: bool) -> Option<Vec<(String, Variable)>> {
     let Value::Map(map) = node.value else {
-        return reader.wrong(Field { key: "vars", node: &node }, "a map, a file with one, or a list of these");
+        return reader.wrong(MappingField { key: "vars", node: &node }, "a map, a file with one, or a list of these");
     };
     let mut declared = Vec::new();
     for entry in map.0 {
@@ -78,7 +78,7 @@ fn declared(reader: &mut Reader<'_>, node: Node<'static>, is_literal: bool) -> O
 }
 
 /// Refuses a value that would come out differently from how it is written, as the tag 1.10 and the country `no` would.
-fn check_spelling(reader: &mut Reader<'_>, node: &Node<'static>) {
+fn check_spelling(reader: &mut ProjectReader<'_>, node: &Node<'static>) {
     let read = match &node.value {
         Value::List(items) => return items.iter().for_each(|item| check_spelling(reader, item)),
         Value::Map(map) => return map.iter().for_each(|entry| check_spelling(reader, &entry.node)),

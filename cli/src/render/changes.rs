@@ -10,7 +10,7 @@ use super::{
     text::{ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, escape, paint, paragraph, some_of},
 };
 use crate::model::{
-    changes::{Action, Changes, Entry, Shown},
+    changes::{Action, ChangeEntry, MergedChanges, Shown},
     lines::{self, Sign},
     names::deployment_name,
     run::Run,
@@ -25,20 +25,20 @@ pub fn changes(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
 }
 
 pub(crate) fn changes_of(run: &Run<'_>) -> String {
-    listed(&Changes::of(run), warnings(run))
+    listed(&MergedChanges::of(run), warnings(run))
 }
 
 /// The dry runs of a rollout, which has one for each cluster.
 #[derive(Default)]
-pub(crate) struct DryRuns {
-    groups: Vec<(Vec<String>, Changes)>,
+pub(crate) struct RolloutDryRuns {
+    groups: Vec<(Vec<String>, MergedChanges)>,
     warnings: Vec<String>,
 }
 
-impl DryRuns {
+impl RolloutDryRuns {
     /// Adds a dry run that stands for all these clusters.
     pub(crate) fn add(&mut self, clusters: Vec<String>, dry_run: &Run<'_>) {
-        self.groups.push((clusters, Changes::of(dry_run)));
+        self.groups.push((clusters, MergedChanges::of(dry_run)));
         self.warnings.extend(warnings(dry_run));
     }
 
@@ -55,11 +55,11 @@ impl DryRuns {
         let mut known = HashSet::new();
         self.warnings.retain(|warning| known.insert(warning.clone()));
         let heading = paint(STRONG, &format!("On {}:", some_of(&clusters, CLUSTERS)));
-        format!("{heading}\n{}\n\n", listed(&Changes::of_groups(&clusters, self.groups), self.warnings))
+        format!("{heading}\n{}\n\n", listed(&MergedChanges::of_groups(&clusters, self.groups), self.warnings))
     }
 }
 
-fn listed(changes: &Changes, warnings: Vec<String>) -> String {
+fn listed(changes: &MergedChanges, warnings: Vec<String>) -> String {
     let mut lines = warnings;
     for Shown { common, parts } in changes.shown() {
         entry(&common, &mut lines);
@@ -76,7 +76,7 @@ fn listed(changes: &Changes, warnings: Vec<String>) -> String {
 }
 
 /// Returns the number of objects for each action, as a sentence.
-pub(super) fn counts(changes: &Changes) -> String {
+pub(super) fn counts(changes: &MergedChanges) -> String {
     let counts = changes.counts().into_iter().map(|(action, count)| {
         let (style, _) = look(action);
         paint(style, &format!("{count} {}", action.words()))
@@ -111,7 +111,7 @@ pub(super) fn look(action: Action) -> (Style, &'static str) {
     }
 }
 
-fn entry(entry: &Entry, lines: &mut Vec<String>) {
+fn entry(entry: &ChangeEntry, lines: &mut Vec<String>) {
     let (style, start) = look(entry.action);
     let label = paint(if entry.action >= Action::Recreate { ALARM } else { STRONG }, &entry.label);
     let mut line = format!("{} {label}", paint(style, start));
@@ -186,7 +186,7 @@ mod tests {
         let names = |names: &str| names.split(' ').map(str::to_owned).collect::<Vec<_>>();
         let field =
             |path: &str, after: &str| FieldDiff { path: path.into(), after: after.into(), ..FieldDiff::default() };
-        let mut dry_runs = DryRuns::default();
+        let mut dry_runs = RolloutDryRuns::default();
         for (clusters, replicas) in [("a c", "2"), ("b", "3")] {
             let result = |step_id: &str, diff| TargetResult {
                 step_id: step_id.into(),

@@ -14,8 +14,8 @@ use super::{
 use crate::{
     args::Format,
     model::{
-        changes::Changes,
-        drift::{Finding, Found, Verdict},
+        changes::MergedChanges,
+        drift::{DriftFinding, DriftResult, DriftVerdict},
         run::Run,
         wording::{self, with_flags},
     },
@@ -33,14 +33,14 @@ pub(crate) struct DriftReport<'a> {
     /// By title.
     sections: BTreeMap<String, String>,
     /// The worst verdict of each deployment, by its design and namespace.
-    verdicts: BTreeMap<(String, String), Verdict>,
+    verdicts: BTreeMap<(String, String), DriftVerdict>,
     unread_clusters: usize,
-    worst: Verdict,
+    worst: DriftVerdict,
 }
 
 impl<'a> DriftReport<'a> {
     pub(crate) fn new(screen: &'a Screen, format: Format, shows_all: bool) -> Self {
-        let worst = Verdict::Unchanged;
+        let worst = DriftVerdict::Unchanged;
         Self {
             screen,
             format,
@@ -52,7 +52,7 @@ impl<'a> DriftReport<'a> {
         }
     }
 
-    pub(crate) fn add(&mut self, finding: Finding<'_>) {
+    pub(crate) fn add(&mut self, finding: DriftFinding<'_>) {
         let verdict = finding.found.verdict();
         self.worst = self.worst.max(verdict);
         match finding.deployment {
@@ -67,12 +67,12 @@ impl<'a> DriftReport<'a> {
         }
         let title = title(&finding);
         let text = match finding.found {
-            Found::NotCompared(why) => paragraph(&paint(WARY, "? not compared: "), &with_flags(&why), ""),
-            Found::NotDeployed => paint(WARY, "it is not deployed there"),
-            Found::Compared(mut events) => {
+            DriftResult::NotCompared(why) => paragraph(&paint(WARY, "? not compared: "), &with_flags(&why), ""),
+            DriftResult::NotDeployed => paint(WARY, "it is not deployed there"),
+            DriftResult::Compared(mut events) => {
                 events.iter_mut().filter_map(|response| response.event.as_mut()).for_each(wording::reword);
                 let run = Run::read(&[], &events);
-                if !self.shows_all && Changes::of(&run).shown().is_empty() && warnings(&run).is_empty() {
+                if !self.shows_all && MergedChanges::of(&run).shown().is_empty() && warnings(&run).is_empty() {
                     return;
                 }
                 changes_of(&run)
@@ -82,7 +82,7 @@ impl<'a> DriftReport<'a> {
     }
 
     /// Prints the text or the page, and returns the worst verdict.
-    pub(crate) fn finish(self) -> Verdict {
+    pub(crate) fn finish(self) -> DriftVerdict {
         let sections: String =
             self.sections.iter().map(|(title, text)| format!("{}\n{text}\n", paint(STRONG, title))).collect();
         match self.format {
@@ -90,7 +90,7 @@ impl<'a> DriftReport<'a> {
             Format::Markdown => self.screen.result(&markdown::of_texts("Drift", &self.summary(), &sections)),
             Format::Text => {
                 self.screen.result(&format!("{sections}{}", self.summary()));
-                if self.verdicts.values().any(|verdict| *verdict == Verdict::Drifted) {
+                if self.verdicts.values().any(|verdict| *verdict == DriftVerdict::Drifted) {
                     self.screen.say(REPAIR);
                 }
             }
@@ -101,11 +101,11 @@ impl<'a> DriftReport<'a> {
     fn summary(&self) -> String {
         let mut counts = BTreeMap::<_, usize>::new();
         self.verdicts.values().for_each(|verdict| *counts.entry(*verdict).or_default() += 1);
-        let count = |(verdict, number): (Verdict, usize)| match verdict {
-            Verdict::Unchanged => paint(GOOD, &format!("{number} unchanged")),
-            Verdict::Drifted => paint(WARY, &format!("{number} drifted")),
-            Verdict::WouldFail => paint(BAD, &format!("{number} drifted, whose repair would fail")),
-            Verdict::Unknown => paint(WARY, &format!("{number} not compared in full")),
+        let count = |(verdict, number): (DriftVerdict, usize)| match verdict {
+            DriftVerdict::Unchanged => paint(GOOD, &format!("{number} unchanged")),
+            DriftVerdict::Drifted => paint(WARY, &format!("{number} drifted")),
+            DriftVerdict::WouldFail => paint(BAD, &format!("{number} drifted, whose repair would fail")),
+            DriftVerdict::Unknown => paint(WARY, &format!("{number} not compared in full")),
         };
         let counts = counts.into_iter().map(count).collect::<Vec<_>>().join(", ");
         let deployments = match self.verdicts.len() {
@@ -121,7 +121,7 @@ impl<'a> DriftReport<'a> {
     }
 }
 
-fn title(Finding { deployment, clusters, .. }: &Finding<'_>) -> String {
+fn title(DriftFinding { deployment, clusters, .. }: &DriftFinding<'_>) -> String {
     let clusters = some_of(clusters, CLUSTERS);
     match deployment {
         None => format!("cluster {clusters}"),
@@ -130,12 +130,12 @@ fn title(Finding { deployment, clusters, .. }: &Finding<'_>) -> String {
 }
 
 /// Returns the events of the comparison, if there was one, and then `{"drift": …}`.
-fn as_json(Finding { deployment, clusters, found }: &Finding<'_>, verdict: Verdict) -> String {
+fn as_json(DriftFinding { deployment, clusters, found }: &DriftFinding<'_>, verdict: DriftVerdict) -> String {
     let result = match verdict {
-        Verdict::Unchanged => "UNCHANGED",
-        Verdict::Drifted => "DRIFTED",
-        Verdict::WouldFail => "WOULD_FAIL",
-        Verdict::Unknown => "UNKNOWN",
+        DriftVerdict::Unchanged => "UNCHANGED",
+        DriftVerdict::Drifted => "DRIFTED",
+        DriftVerdict::WouldFail => "WOULD_FAIL",
+        DriftVerdict::Unknown => "UNKNOWN",
     };
     let mut fields = json!({"clusters": clusters, "result": result});
     if let Some(deployment) = deployment {
@@ -146,9 +146,9 @@ fn as_json(Finding { deployment, clusters, found }: &Finding<'_>, verdict: Verdi
     }
     let mut lines = Vec::new();
     match found {
-        Found::Compared(events) => lines.extend(events.iter().map(json::object)),
-        Found::NotCompared(why) => fields["message"] = why.as_str().into(),
-        Found::NotDeployed => fields["message"] = "it is not deployed there".into(),
+        DriftResult::Compared(events) => lines.extend(events.iter().map(json::object)),
+        DriftResult::NotCompared(why) => fields["message"] = why.as_str().into(),
+        DriftResult::NotDeployed => fields["message"] = "it is not deployed there".into(),
     }
     lines.push(json::safe(&json!({"drift": fields}).to_string()));
     lines.join("\n")

@@ -116,8 +116,8 @@ fn finding(
                 let start = line.char_indices().nth(before).map_or(line.len(), |(start, _)| start);
                 let word = line[start..].find([' ', ':', ',']).filter(|&end| end > 0).unwrap_or(line.len() - start);
                 let kind = if ix == 0 { AnnotationKind::Primary } else { AnnotationKind::Context };
-                let mark = kind.span(start..start + word).label((ix > 0).then_some("first here"));
-                group.element(Snippet::source(line).line_start(number).path(path).annotation(mark))
+                let annotation = kind.span(start..start + word).label((ix > 0).then_some("first here"));
+                group.element(Snippet::source(line).line_start(number).path(path).annotation(annotation))
             }
             _ => group.element(Origin::path(path).line(number).char_column(position.column as usize)),
         };

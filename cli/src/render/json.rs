@@ -15,13 +15,13 @@ static POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the build has checked the descriptors"));
 
 /// A message, and its name in the package `switchyard.v1`.
-pub(crate) trait Named: Message + Sized {
+pub(crate) trait NamedMessage: Message + Sized {
     const NAME: &str;
 }
 
 macro_rules! named {
     ($($message:ident),*) => {
-        $(impl Named for v1::$message {
+        $(impl NamedMessage for v1::$message {
             const NAME: &str = stringify!($message);
         })*
     };
@@ -42,11 +42,11 @@ named!(
 );
 
 /// Returns `{"key": message}`.
-pub(crate) fn line(key: &str, message: &impl Named) -> String {
+pub(crate) fn line(key: &str, message: &impl NamedMessage) -> String {
     format!("{{\"{key}\":{}}}", object(message))
 }
 
-pub(crate) fn object<T: Named>(message: &T) -> String {
+pub(crate) fn object<T: NamedMessage>(message: &T) -> String {
     let descriptor = POOL.get_message_by_name(&format!("switchyard.v1.{}", T::NAME)).expect("it is a message of ours");
     let dynamic = DynamicMessage::decode(descriptor, &*message.encode_to_vec()).expect("both are of the same build");
     // The mapping refuses times that are out of range.

@@ -13,10 +13,10 @@ use super::{
     text::{escape, some_of},
 };
 use crate::model::{
-    changes::{Action, Changes, Entry},
+    changes::{Action, ChangeEntry, MergedChanges},
     lines::{self, Sign},
     names::design_name,
-    project::{Outcome, Row},
+    project::{DeploymentRow, Outcome},
     run::Run,
     states::Tone,
 };
@@ -31,7 +31,7 @@ const FEW_SECTIONS: usize = 3;
 /// Returns what a run has changed, or what a dry run or a comparison has found.
 pub(crate) fn markdown(run: &Run<'_>) -> String {
     let started = &run.started;
-    let changes = Changes::of(run);
+    let changes = MergedChanges::of(run);
     let is_done = !run.changes_nothing();
     let verb = match started.operation() {
         _ if started.comparison => "Diff of",
@@ -44,7 +44,7 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
     };
     let clusters: Vec<_> = started.clusters.iter().map(|cluster| &cluster.name).collect();
     let name = code(design_name(started.design.as_ref()));
-    let mut page = Page(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
+    let mut page = MarkdownPage(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
     let (result, findings) = if is_done {
         (summary::verdict(run), [summary::findings(run), components(run)].concat())
     } else {
@@ -76,7 +76,7 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
 /// Returns what a command has done to the deployments of a project, or would do.
 pub(super) fn of_project(outcome: &Outcome) -> String {
     let verb = outcome.verb.heading();
-    let mut page = Page(format!("### {verb} {} in {}\n", code(&outcome.project), code(&outcome.environment)));
+    let mut page = MarkdownPage(format!("### {verb} {} in {}\n", code(&outcome.project), code(&outcome.environment)));
     let lines = |text: &str| text.lines().map(plain).collect::<Vec<_>>();
     page.block("text", &lines(&format!("{}\n\n{}", project::verdict(outcome), project::table(outcome))), MOST / 4);
     let mut sections: Vec<_> = outcome.rows.iter().map(|row| (row, section(row))).collect();
@@ -113,9 +113,9 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
 }
 
 /// Returns the findings and the diffs of one deployment of a project.
-fn section(row: &Row) -> Vec<String> {
+fn section(row: &DeploymentRow) -> Vec<String> {
     let run = row.shown().map(|recorded| recorded.run()).unwrap_or_default();
-    let mut objects = Changes::of(&run).shown();
+    let mut objects = MergedChanges::of(&run).shown();
     objects.retain(|shown| run.changes_nothing() || !matches!(shown.common.action, Action::Fail | Action::Unknown));
     objects.sort_by_key(|shown| Reverse(shown.common.action));
     let findings = project::findings(row);
@@ -138,16 +138,16 @@ pub(super) fn of_rollout(subject: &str, status: &str, diffs: &str) -> String {
 
 /// Returns a page with a status and diffs that are text already. `title` is Markdown.
 pub(super) fn of_texts(title: &str, status: &str, diffs: &str) -> String {
-    let mut page = Page(format!("### {title}\n"));
+    let mut page = MarkdownPage(format!("### {title}\n"));
     for (language, text, most) in [("text", status, MOST / 4), ("diff", diffs, MOST)] {
         page.block(language, &text.trim_end().lines().map(plain).collect::<Vec<_>>(), most);
     }
     page.0
 }
 
-struct Page(String);
+struct MarkdownPage(String);
 
-impl Page {
+impl MarkdownPage {
     /// Adds as many of the lines as fit into `most` bytes and the page, in a code block.
     fn block(&mut self, language: &str, lines: &[String], most: usize) {
         let mut room = most.min(MOST.saturating_sub(self.0.len()));
@@ -168,7 +168,7 @@ impl Page {
     }
 }
 
-fn overview(entry: &Entry) -> impl Iterator<Item = String> {
+fn overview(entry: &ChangeEntry) -> impl Iterator<Item = String> {
     // The first character gives the line its colour.
     let start = match entry.action {
         Action::Change => "! change",
@@ -180,7 +180,7 @@ fn overview(entry: &Entry) -> impl Iterator<Item = String> {
     [line].into_iter().chain(entry.note.lines().map(|line| format!("    {}", escape(line))))
 }
 
-fn fields(entry: &Entry) -> Vec<String> {
+fn fields(entry: &ChangeEntry) -> Vec<String> {
     let mut shown = Vec::new();
     for field in &entry.fields {
         let by = written_by(field).map(|by| format!(", {by}")).unwrap_or_default();
@@ -242,17 +242,17 @@ mod tests {
 
     #[test]
     fn page_of_a_large_project_fits_a_comment_and_keeps_the_deletion_of_each_deployment() {
-        use crate::model::project::{Ending, Recorded, Verb};
+        use crate::model::project::{Ending, ProjectVerb, RecordedRun};
 
         let row = |number: usize| {
-            let mut row = Row::new(&format!("app-{number}"), "shop", &["east".into()]);
-            row.set_preview(Recorded { steps: Vec::new(), events: events(50, &"x".repeat(500)) }, Ending::Differs);
+            let mut row = DeploymentRow::new(&format!("app-{number}"), "shop", &["east".into()]);
+            row.set_preview(RecordedRun { steps: Vec::new(), events: events(50, &"x".repeat(500)) }, Ending::Differs);
             row
         };
         let outcome = Outcome {
             project: "platform".into(),
             environment: "prod".into(),
-            verb: Verb::Diff,
+            verb: ProjectVerb::Diff,
             rows: (0..60).map(row).collect(),
             elapsed: std::time::Duration::ZERO,
             exit_of_project: crate::error::Exit::Done,

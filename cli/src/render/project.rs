@@ -15,10 +15,10 @@ use super::{
 };
 use crate::error::Exit;
 use crate::model::{
-    changes::Changes,
-    project::{Ending, Outcome, Row, Verb},
+    changes::MergedChanges,
+    project::{DeploymentRow, Ending, Outcome, ProjectVerb},
     rollout,
-    states::{State, Tone},
+    states::{StateLabel, Tone},
 };
 
 /// In a project with more deployments, the table leaves out those that are unchanged.
@@ -52,7 +52,7 @@ fn style(tone: Tone) -> Style {
     }
 }
 
-fn painted(state: State) -> String {
+fn painted(state: StateLabel) -> String {
     paint(if state == Ending::Unchanged.state() { FAINT } else { style(state.tone) }, state.text)
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn text(outcome: &Outcome) -> String {
     let mut parts = Vec::new();
     for row in &outcome.rows {
         let lines = match row.shown().map(|recorded| recorded.run()) {
-            Some(run) if run.changes_nothing() && Changes::of(&run).shown().is_empty() => findings(row),
+            Some(run) if run.changes_nothing() && MergedChanges::of(&run).shown().is_empty() => findings(row),
             Some(run) if run.changes_nothing() => [vec![changes_of(&run)], own_findings(row)].concat(),
             _ => findings(row),
         };
@@ -78,13 +78,13 @@ pub(crate) fn text(outcome: &Outcome) -> String {
     format!("\n{}", parts.join("\n\n"))
 }
 
-fn heading(row: &Row) -> String {
+fn heading(row: &DeploymentRow) -> String {
     let place = format!("  namespace {} on {}", row.namespace, some_of(&row.clusters, CLUSTERS));
     paint(STRONG, &format!("== {}", row.name)) + &paint(FAINT, &place)
 }
 
 /// Returns the warnings and failures of a deployment.
-pub(crate) fn findings(row: &Row) -> Vec<String> {
+pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
     let mut lines = Vec::new();
     if row.runs.is_empty() {
         lines.extend(row.shown().iter().flat_map(|preview| summary::warnings(&preview.run())));
@@ -119,14 +119,14 @@ pub(crate) fn findings(row: &Row) -> Vec<String> {
 }
 
 /// Returns what the command itself has to say of a deployment.
-fn own_findings(row: &Row) -> Vec<String> {
+fn own_findings(row: &DeploymentRow) -> Vec<String> {
     let failure = row.error.iter().map(|failure| error(failure).replace("; nothing was changed", ""));
     let notes = row.notes.iter().filter(|_| row.shown().is_some() || row.error.is_some() || row.rollout.is_some());
     failure.chain(notes.map(|note| caution(note))).collect()
 }
 
 /// Returns in a few words what has happened to the objects of a deployment, or why nothing has.
-pub(crate) fn details(row: &Row) -> String {
+pub(crate) fn details(row: &DeploymentRow) -> String {
     let later = row.runs.last().filter(|_| row.runs.len() > 1 || row.rollout.is_some()).map(|recorded| recorded.run());
     let first = details_of_first_run(row);
     match later {
@@ -136,10 +136,10 @@ pub(crate) fn details(row: &Row) -> String {
     }
 }
 
-fn details_of_first_run(row: &Row) -> String {
+fn details_of_first_run(row: &DeploymentRow) -> String {
     match (row.shown().map(|recorded| recorded.run()), &row.rollout) {
         (Some(run), _) if run.changes_nothing() => {
-            plain(&counts(&Changes::of(&run))).replace("nothing to change, ", "")
+            plain(&counts(&MergedChanges::of(&run))).replace("nothing to change, ", "")
         }
         (_, Some(rollout)) => format!("rollout {}", rollout.view.info.rollout_id),
         (Some(run), None) if run.summary.is_some() => {
@@ -151,13 +151,13 @@ fn details_of_first_run(row: &Row) -> String {
 }
 
 /// Returns the line with which a deployment ends while others go on.
-pub(crate) fn ended(row: &Row) -> String {
+pub(crate) fn ended(row: &DeploymentRow) -> String {
     let details = row.error_text().unwrap_or_else(|| details(row));
     paragraph(&painted(row.ending.state()), &if details.is_empty() { details } else { format!(": {details}") }, "")
 }
 
 pub(super) fn table(outcome: &Outcome) -> String {
-    let is_shown = |row: &&Row| outcome.rows.len() <= FEW || row.ending != Ending::Unchanged;
+    let is_shown = |row: &&DeploymentRow| outcome.rows.len() <= FEW || row.ending != Ending::Unchanged;
     let rows: Vec<_> = outcome.rows.iter().filter(is_shown).collect();
     let cells = rows.iter().map(|row| ([row.name.clone(), row.namespace.clone()], row.ending.state(), details(row)));
     if rows.is_empty() {
@@ -168,7 +168,7 @@ pub(super) fn table(outcome: &Outcome) -> String {
 }
 
 /// Returns a table whose third column has the colour of its state.
-fn with_states(head: [&'static str; 4], rows: Vec<([String; 2], State, String)>) -> String {
+fn with_states(head: [&'static str; 4], rows: Vec<([String; 2], StateLabel, String)>) -> String {
     let cells = rows
         .iter()
         .map(|([name, namespace], state, rest)| [name.clone(), namespace.clone(), state.text.into(), rest.clone()]);
@@ -198,8 +198,8 @@ pub(super) fn verdict(outcome: &Outcome) -> String {
     paragraph(&start, &format!("{took}; {}", counts.join(", ")), "")
 }
 
-pub(crate) fn question(outcome: &Outcome, verb: Verb, clusters: &[String]) -> String {
-    let (verb, to) = if verb == Verb::Undeploy { ("Undeploy", "from") } else { ("Deploy", "to") };
+pub(crate) fn question(outcome: &Outcome, verb: ProjectVerb, clusters: &[String]) -> String {
+    let (verb, to) = if verb == ProjectVerb::Undeploy { ("Undeploy", "from") } else { ("Deploy", "to") };
     paint(
         STRONG,
         &format!("{verb} {} {to} {} ({})?", outcome.project, outcome.environment, some_of(clusters, CLUSTERS)),
@@ -208,7 +208,7 @@ pub(crate) fn question(outcome: &Outcome, verb: Verb, clusters: &[String]) -> St
 
 /// Returns the last line of JSON.
 pub(super) fn json(outcome: &Outcome) -> String {
-    let deployment = |row: &Row| {
+    let deployment = |row: &DeploymentRow| {
         let needs: Vec<_> = row.needs.iter().map(|&need| &outcome.rows[need].name).collect();
         let run_ids: Vec<_> = row.runs.iter().map(|recorded| recorded.run().started.run_id).collect();
         json!({
@@ -258,18 +258,18 @@ pub(crate) fn planned_as_json(Planned { name, namespace, clusters, needs, .. }: 
 }
 
 impl Status {
-    fn state(&self) -> State {
+    fn state(&self) -> StateLabel {
         let is_absent = |response: &GetStatusResponse| response.deployment.is_none() && response.error.is_empty();
         let has =
             |health| self.responses.iter().any(|response| response.health() == health && response.error.is_empty());
         if self.has_left_the_file {
             Ending::LeftOver.state()
         } else if self.responses.iter().all(is_absent) {
-            State::new("not deployed", Tone::Bad)
+            StateLabel::new("not deployed", Tone::Bad)
         } else if has(Health::Unhealthy) || self.responses.iter().any(is_absent) {
-            State::new("unhealthy", Tone::Bad)
+            StateLabel::new("unhealthy", Tone::Bad)
         } else if self.responses.iter().all(|response| response.health() == Health::Healthy) {
-            State::new("healthy", Tone::Good)
+            StateLabel::new("healthy", Tone::Good)
         } else {
             Ending::Unknown.state()
         }
@@ -316,7 +316,7 @@ pub(crate) fn status_as_json(status: &Status) -> String {
     )
 }
 
-fn as_constant(state: State) -> String {
+fn as_constant(state: StateLabel) -> String {
     state.text.to_uppercase().replace(' ', "_")
 }
 

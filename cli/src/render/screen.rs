@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_millis(200);
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Screen {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ScreenState>>,
     source_map: SourceMap,
     /// Held by the deployment that asks a question.
     turn: Arc<tokio::sync::Mutex<()>>,
@@ -50,7 +50,7 @@ struct HeldBack {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ScreenState {
     progress: Option<ProgressBar>,
     /// The first failed write of a result. A run goes on without its output.
     error: Option<io::Error>,
@@ -243,7 +243,7 @@ impl Screen {
     }
 
     fn change_board(&self, change: impl FnOnce(&mut Board, &Tag)) {
-        let State { progress, board, .. } = &mut *self.state();
+        let ScreenState { progress, board, .. } = &mut *self.state();
         if let Some((bar, tag)) = progress.as_ref().zip(self.tag.as_ref()) {
             change(board, tag);
             bar.set_message(board.lines());
@@ -258,7 +258,7 @@ impl Screen {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ScreenState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -269,7 +269,7 @@ impl Drop for Turn<'_> {
         for (stream, text) in held_back.into_iter().flat_map(|held_back| held_back.texts) {
             self.screen.write(stream, text);
         }
-        let State { progress, board, .. } = &mut *self.screen.state();
+        let ScreenState { progress, board, .. } = &mut *self.screen.state();
         if let Some(bar) = progress.as_ref().filter(|bar| bar.is_hidden()) {
             let done = bar.position();
             bar.set_draw_target(ProgressDrawTarget::stderr());

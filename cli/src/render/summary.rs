@@ -85,7 +85,7 @@ fn why_not_ready(result: &TargetResult) -> Option<&String> {
 
 /// Returns a line for each object and cluster that is not ready, and the log of a container that has crashed.
 fn not_ready(run: &Run<'_>) -> Vec<String> {
-    let deployed = run.targets.iter().chain(&run.relapses).map(|result| (*result, "not ready"));
+    let deployed = run.targets.iter().chain(&run.readiness_losses).map(|result| (*result, "not ready"));
     let restored = run.rolled_back().map(|result| (result, "not ready after the rollback"));
     let mut by_step = BTreeMap::<_, Vec<_>>::new();
     for (result, word) in deployed.chain(restored) {
@@ -233,7 +233,7 @@ pub(super) fn counts(run: &Run<'_>) -> String {
         1 => parts.push("1 hook ran".into()),
         hooks => parts.push(format!("{hooks} hooks ran")),
     }
-    let not_ready = run.targets.iter().chain(&run.relapses).copied().filter_map(why_not_ready).count();
+    let not_ready = run.targets.iter().chain(&run.readiness_losses).copied().filter_map(why_not_ready).count();
     if not_ready > 0 {
         parts.push(format!("{not_ready} not ready"));
     }

@@ -12,30 +12,30 @@ use crate::model::{
     lines::{self, Sign},
     names::target_name,
     run::{Component, Run},
-    states::{State, Tone},
+    states::{StateLabel, Tone},
 };
 
 pub(super) struct Changed {
     pub(super) component: usize,
     /// Has the fields that change on all of `targets`.
-    pub(super) diff: Diff,
+    pub(super) diff: ObjectDiff,
     pub(super) targets: String,
     /// The fields that change on only some, and those targets.
-    pub(super) parts: Vec<(Diff, String)>,
+    pub(super) parts: Vec<(ObjectDiff, String)>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Diff {
-    pub(super) change: State,
+pub(super) struct ObjectDiff {
+    pub(super) change: StateLabel,
     /// What became of the change, if it is not known to be in the cluster.
-    pub(super) fate: Option<State>,
+    pub(super) fate: Option<StateLabel>,
     /// Comes before the fields, so that complete diffs are neighbours when they are sorted.
     pub(super) fields_left_out: u32,
-    pub(super) fields: Vec<Field>,
+    pub(super) fields: Vec<ChangedField>,
 }
 
 #[derive(Clone, Hash, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Field {
+pub(super) struct ChangedField {
     pub(super) path: String,
     /// The field manager that changed the field last, if that is known.
     pub(super) changed_by: String,
@@ -49,14 +49,14 @@ impl Changed {
     }
 
     /// Makes one change of diffs that differ only in their fields.
-    fn of(run: &Run, component: usize, alike: &[(Diff, Vec<&str>)]) -> Self {
+    fn of(run: &Run, component: usize, alike: &[(ObjectDiff, Vec<&str>)]) -> Self {
         let diffs: Vec<_> = alike.iter().map(|(diff, _)| diff.fields.as_slice()).collect();
         let Split { common, mut parts } = fields::split(&diffs);
         let targets_of = |positions: &[usize]| -> Vec<&str> {
             positions.iter().flat_map(|&position| alike[position].1.iter().copied()).collect()
         };
         parts.sort_by_cached_key(|(positions, _)| (Reverse(targets_of(positions).len()), targets_of(positions)));
-        let with = |fields| Diff { fields, ..alike[0].0 };
+        let with = |fields| ObjectDiff { fields, ..alike[0].0 };
         let all: Vec<_> = (0..alike.len()).collect();
         Self {
             component,
@@ -70,7 +70,7 @@ impl Changed {
     }
 }
 
-impl Diff {
+impl ObjectDiff {
     fn differs_only_in_fields(&self, other: &Self) -> bool {
         fields::is_complete(&self.fields, self.fields_left_out)
             && fields::is_complete(&other.fields, other.fields_left_out)
@@ -79,7 +79,7 @@ impl Diff {
 }
 
 /// Returns the word for a change.
-pub(super) fn change(run: &Run, change: Change) -> Option<State> {
+pub(super) fn change(run: &Run, change: Change) -> Option<StateLabel> {
     let (done, planned, tone) = match change {
         Change::Removed => ("removed", "would be removed", Tone::Bad),
         Change::Configured => ("configured", "would be configured", Tone::Info),
@@ -89,7 +89,7 @@ pub(super) fn change(run: &Run, change: Change) -> Option<State> {
         Change::Absent => ("absent", "absent", Tone::Idle),
         Change::Unspecified => return None,
     };
-    Some(State::new(if run.changes_nothing() { planned } else { done }, tone))
+    Some(StateLabel::new(if run.changes_nothing() { planned } else { done }, tone))
 }
 
 /// Returns the changes: removals first, then those with fields.
@@ -114,7 +114,13 @@ pub(super) fn of(run: &Run, preview: &Run) -> Vec<Changed> {
     changes
 }
 
-fn diff(run: &Run, preview: &Run, component: &Component, on: &str, previewed: Option<&TargetResult>) -> Option<Diff> {
+fn diff(
+    run: &Run,
+    preview: &Run,
+    component: &Component,
+    on: &str,
+    previewed: Option<&TargetResult>,
+) -> Option<ObjectDiff> {
     let own = component.units.get(on).map(|unit| unit.result);
     let (change, fate, source) = match own {
         Some(own) if run.started.comparison => (standing(own)?, None, own),
@@ -128,31 +134,31 @@ fn diff(run: &Run, preview: &Run, component: &Component, on: &str, previewed: Op
             // The preview's fields describe another change if the object came or went in between.
             let source =
                 previewed.filter(|previewed| own.diff.is_empty() && previewed.change() == own.change()).unwrap_or(own);
-            (change(run, own.change())?, (outcome != Outcome::Succeeded).then(|| State::of(outcome)), source)
+            (change(run, own.change())?, (outcome != Outcome::Succeeded).then(|| StateLabel::of(outcome)), source)
         }
         _ => {
-            let attempted = own.map(|own| State::of(own.outcome()));
+            let attempted = own.map(|own| StateLabel::of(own.outcome()));
             let fate = attempted.or(Some(component.state).filter(|state| state.tone == Tone::Idle));
             // An adapter's work has no result of its own on a cluster that could not be checked.
-            (change(preview, previewed?.change())?, Some(fate.unwrap_or(State::NO_RESULT)), previewed?)
+            (change(preview, previewed?.change())?, Some(fate.unwrap_or(StateLabel::NO_RESULT)), previewed?)
         }
     };
     let fields = source.diff.iter().map(field).collect();
-    (change.tone != Tone::Idle).then_some(Diff { change, fate, fields, fields_left_out: source.diff_left_out })
+    (change.tone != Tone::Idle).then_some(ObjectDiff { change, fate, fields, fields_left_out: source.diff_left_out })
 }
 
-fn standing(result: &TargetResult) -> Option<State> {
+fn standing(result: &TargetResult) -> Option<StateLabel> {
     let text = match result.standing() {
-        Standing::Differs => State::DIFFERS.text,
+        Standing::Differs => StateLabel::DIFFERS.text,
         Standing::Absent => "absent",
         Standing::OfAnotherDesign => "of another design",
         Standing::BeingDeleted => "being deleted",
         Standing::Unspecified | Standing::AsAsked | Standing::Unknown => return None,
     };
-    Some(State::new(text, Tone::Warn))
+    Some(StateLabel::new(text, Tone::Warn))
 }
 
-pub(super) fn field(diff: &FieldDiff) -> Field {
+pub(super) fn field(diff: &FieldDiff) -> ChangedField {
     let class = |sign| match sign {
         Sign::Same => "same",
         Sign::Removed => "del",
@@ -161,5 +167,5 @@ pub(super) fn field(diff: &FieldDiff) -> Field {
     };
     let lines = lines::of(diff).into_iter().map(|(sign, text)| (class(sign), text)).collect();
     let changed_by = diff.changed_by.as_ref().map(|changed_by| changed_by.manager.clone()).unwrap_or_default();
-    Field { path: lines::title(diff), changed_by, lines }
+    ChangedField { path: lines::title(diff), changed_by, lines }
 }

@@ -7,7 +7,7 @@ use switchyard_proto::v1::{Failure, Outcome};
 use crate::model::{
     names::{LOG, LOG_WITHHELD},
     run::Run,
-    states::{State, Tone},
+    states::{StateLabel, Tone},
 };
 
 pub(super) struct Failed {
@@ -57,22 +57,22 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
         let mut causes = Vec::new();
         for (&target, unit) in &component.units {
             let result = unit.latest();
-            let state = State::of_target(result);
-            if state == State::NOT_READY {
+            let state = StateLabel::of_target(result);
+            if state == StateLabel::NOT_READY {
                 let reason = "NOT_READY".into();
                 let message = result.warnings.join("; ");
                 let causes_of_crash = result.container_log.iter().cloned().collect();
                 causes.push(((&Failure { reason, message, retryable: false, causes: causes_of_crash }).into(), target));
             } else if let Some(refusal) = &result.would_fail {
                 causes.push((refusal.into(), target));
-            } else if matches!(state.tone, Tone::Bad | Tone::Warn) && state != State::DIFFERS {
+            } else if matches!(state.tone, Tone::Bad | Tone::Warn) && state != StateLabel::DIFFERS {
                 causes.extend(result.error.as_ref().map(|error| (error.into(), target)));
             }
         }
         let attempted = component.result.filter(|result| result.outcome() != Outcome::Cancelled);
         causes.extend(attempted.and_then(|result| result.error.as_ref()).map(|error| (error.into(), "")));
         let (withheld, root_error) = roots.remove(component.id).unwrap_or_default();
-        if causes.is_empty() && component.state != State::DIFFERS {
+        if causes.is_empty() && component.state != StateLabel::DIFFERS {
             causes.extend(root_error.map(|error| (error.into(), "")));
         }
         if !causes.is_empty() || component.state.tone == Tone::Bad {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    model::{run::Run, states::State},
+    model::{run::Run, states::StateLabel},
     picture::{self, Edge},
 };
 
@@ -30,7 +30,7 @@ pub(super) struct Node {
     pub(super) y: usize,
     /// Positions of the components, separated by spaces.
     pub(super) components: String,
-    pub(super) state: State,
+    pub(super) state: StateLabel,
     pub(super) name: String,
     pub(super) kind: String,
     pub(super) tooltip: String,

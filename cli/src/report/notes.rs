@@ -8,7 +8,7 @@ use super::{changes::change, timeline::time};
 use crate::model::{
     names::{Label, target_name},
     run::Run,
-    states::{State, Tone},
+    states::{StateLabel, Tone},
 };
 
 pub(super) struct Table {
@@ -20,14 +20,14 @@ pub(super) struct Table {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Note {
-    pub(super) state: State,
+    pub(super) state: StateLabel,
     pub(super) component: Option<usize>,
     pub(super) label: Label,
     pub(super) text: String,
 }
 
 /// What the table of components shows beside label and state.
-pub(super) struct Row {
+pub(super) struct ComponentRow {
     /// Name and version; empty for a manifest.
     pub(super) model: String,
     /// The changes, each with the names of its targets.
@@ -36,8 +36,8 @@ pub(super) struct Row {
     pub(super) text: String,
 }
 
-const KEPT: State = State::new("kept", Tone::Info);
-const WARNING: State = State::new("warning", Tone::Warn);
+const KEPT: StateLabel = StateLabel::new("kept", Tone::Info);
+const WARNING: StateLabel = StateLabel::new("warning", Tone::Warn);
 
 /// Returns the tables that have any row.
 pub(super) fn of(run: &Run) -> Vec<Table> {
@@ -49,7 +49,7 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
     for left_over in &run.left_overs {
         let state = match left_over.outcome() {
             Outcome::Unspecified | Outcome::Succeeded if left_over.kept.is_some() => KEPT,
-            Outcome::Unspecified => State::new("left in place", Tone::Idle),
+            Outcome::Unspecified => StateLabel::new("left in place", Tone::Idle),
             outcome => ended(run, outcome, left_over.change()),
         };
         let label = left_over.object.as_ref().map(Label::of_object).unwrap_or_default();
@@ -73,7 +73,7 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
         for reverted in component.result.iter().flat_map(|result| &result.rolled_back) {
             let state = match (reverted.outcome(), reverted.change()) {
                 (Outcome::Succeeded, _) if reverted.kept.is_some() => KEPT,
-                (Outcome::Succeeded, Change::Configured) => State::new("restored", Tone::Info),
+                (Outcome::Succeeded, Change::Configured) => StateLabel::new("restored", Tone::Info),
                 (outcome, change) => ended(run, outcome, change),
             };
             rollback.push((
@@ -107,10 +107,10 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
 }
 
 /// Returns a row for each component, in their order.
-pub(super) fn components(run: &Run) -> Vec<Row> {
+pub(super) fn components(run: &Run) -> Vec<ComponentRow> {
     let rows = run.components.iter().map(|component| {
         let changes = component.units.iter().map(|(&target, unit)| match unit.result.outcome() {
-            _ if run.started.comparison => (State::of_target(unit.result).text, target),
+            _ if run.started.comparison => (StateLabel::of_target(unit.result).text, target),
             outcome => (ended(run, outcome, unit.result.change()).text, target),
         });
         let took =
@@ -121,7 +121,7 @@ pub(super) fn components(run: &Run) -> Vec<Row> {
             }
             _ => String::new(),
         };
-        Row {
+        ComponentRow {
             model,
             changes: run.merged(changes),
             took: took.map(time).unwrap_or_default(),
@@ -131,8 +131,12 @@ pub(super) fn components(run: &Run) -> Vec<Row> {
     rows.collect()
 }
 
-fn ended(run: &Run, outcome: Outcome, what: Change) -> State {
-    if outcome == Outcome::Succeeded { change(run, what).unwrap_or(State::SUCCEEDED) } else { State::of(outcome) }
+fn ended(run: &Run, outcome: Outcome, what: Change) -> StateLabel {
+    if outcome == Outcome::Succeeded {
+        change(run, what).unwrap_or(StateLabel::SUCCEEDED)
+    } else {
+        StateLabel::of(outcome)
+    }
 }
 
 fn why(error: Option<&Failure>, kept: Option<&KeptObject>, more: &[String]) -> String {

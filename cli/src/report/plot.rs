@@ -11,7 +11,7 @@ use super::timeline::ticks;
 use crate::model::{
     checks::{number, tone},
     names::since_1970,
-    phases::{Occasion, Past},
+    phases::{CheckTrigger, ClusterHistory},
     states::Tone,
 };
 
@@ -54,7 +54,7 @@ pub(super) struct Series {
 }
 
 struct Point<'a> {
-    occasion: Occasion,
+    trigger: CheckTrigger,
     /// Zero outside a soak.
     since_change: Duration,
     result: &'a CheckResult,
@@ -67,8 +67,8 @@ struct Axes {
 }
 
 /// `clusters` has the name and the past of each. Returns `None` if the check has no result yet.
-pub(super) fn of(check: &PlannedCheck, clusters: &[(&str, &Past)]) -> Option<Plot> {
-    let mut by_cluster: Vec<_> = clusters.iter().map(|(name, past)| (*name, points(check, past))).collect();
+pub(super) fn of(check: &PlannedCheck, clusters: &[(&str, &ClusterHistory)]) -> Option<Plot> {
+    let mut by_cluster: Vec<_> = clusters.iter().map(|(name, history)| (*name, points(check, history))).collect();
     by_cluster.retain(|(_, points)| !points.is_empty());
     let all = || by_cluster.iter().flat_map(|(_, points)| points);
     let length = all().map(|point| point.since_change).max()?;
@@ -92,22 +92,22 @@ pub(super) fn of(check: &PlannedCheck, clusters: &[(&str, &Past)]) -> Option<Plo
         labels,
         out_of_bounds: above.into_iter().chain(below).collect(),
         series,
-        has_rechecks: all().any(|point| point.occasion == Occasion::Recheck),
+        has_rechecks: all().any(|point| point.trigger == CheckTrigger::Recheck),
         lacks_values: all().any(|point| point.result.value.is_none()),
     })
 }
 
-fn points<'a>(check: &PlannedCheck, past: &'a Past) -> Vec<Point<'a>> {
-    let point = |(occasion, result): &'a (Occasion, CheckResult)| {
-        let since_change = match occasion {
-            Occasion::Soak(deployment) => {
-                since_1970(result.time).unwrap_or_default().saturating_sub(past.phases[*deployment].began)
+fn points<'a>(check: &PlannedCheck, history: &'a ClusterHistory) -> Vec<Point<'a>> {
+    let point = |(trigger, result): &'a (CheckTrigger, CheckResult)| {
+        let since_change = match trigger {
+            CheckTrigger::Soak(deployment) => {
+                since_1970(result.time).unwrap_or_default().saturating_sub(history.phases[*deployment].began)
             }
-            Occasion::DryRun | Occasion::Recheck => Duration::ZERO,
+            CheckTrigger::DryRun | CheckTrigger::Recheck => Duration::ZERO,
         };
-        Point { occasion: *occasion, since_change, result }
+        Point { trigger: *trigger, since_change, result }
     };
-    past.results.iter().filter(|(_, result)| result.name == check.name).map(point).collect()
+    history.results.iter().filter(|(_, result)| result.name == check.name).map(point).collect()
 }
 
 fn series(name: &str, points: &[Point<'_>], axes: &Axes) -> Series {
@@ -115,24 +115,24 @@ fn series(name: &str, points: &[Point<'_>], axes: &Axes) -> Series {
     let mut dots = BTreeMap::<Tone, String>::new();
     // The soak that the last point of the line belongs to. A gap in the data is a gap in the line.
     let mut drawn = None;
-    for Point { occasion, since_change, result } in points {
-        let x = match occasion {
-            Occasion::DryRun => DRY_RUNS,
-            Occasion::Soak(_) => axes.x(*since_change),
-            Occasion::Recheck => RECHECKS,
+    for Point { trigger, since_change, result } in points {
+        let x = match trigger {
+            CheckTrigger::DryRun => DRY_RUNS,
+            CheckTrigger::Soak(_) => axes.x(*since_change),
+            CheckTrigger::Recheck => RECHECKS,
         };
         let y = result.value.map_or(NO_VALUE, |value| axes.y(value));
         *dots.entry(tone(result.state())).or_default() += &format!("M{x} {y}h0");
-        if matches!(occasion, Occasion::Soak(_)) && result.value.is_some() {
-            let command = if drawn == Some(occasion) { 'L' } else { 'M' };
+        if matches!(trigger, CheckTrigger::Soak(_)) && result.value.is_some() {
+            let command = if drawn == Some(trigger) { 'L' } else { 'M' };
             line += &format!("{command}{x} {y}");
-            drawn = Some(occasion);
+            drawn = Some(trigger);
         } else {
             drawn = None;
         }
     }
     let values: Vec<_> = points.iter().map(|point| point.result.value.map_or("no value".into(), number)).collect();
-    let with_new_version = points.iter().filter(|point| point.occasion != Occasion::DryRun);
+    let with_new_version = points.iter().filter(|point| point.trigger != CheckTrigger::DryRun);
     let tone = with_new_version.map(|point| tone(point.result.state())).min().unwrap_or(Tone::Idle);
     Series { title: format!("{name}: {}", values.join(", ")), tone, line, dots }
 }
@@ -182,7 +182,7 @@ mod tests {
         let mut late = soaked(90_000, &[Some(0.0), Some(1.0)]);
         late.enters(90_021, State::Passed).measures(500_000, Some(1.0));
 
-        let plot = of(&check(), &[("early", &early.past), ("late", &late.past)]).unwrap();
+        let plot = of(&check(), &[("early", &early.history), ("late", &late.history)]).unwrap();
 
         let [late, early] = &plot.series[..] else { panic!("each cluster has a series") };
         assert_eq!((early.title.as_str(), early.tone), ("early: 0, 0, 1, no value, 2", Tone::Bad));
@@ -192,7 +192,7 @@ mod tests {
         assert_eq!(plot.labels, [(80.0, "1".into()), (130.0, "0".into()), (30.0, "2".into())]);
         assert_eq!(plot.out_of_bounds.first(), Some(&(TOP..80.0)));
         assert!(plot.has_rechecks && plot.lacks_values);
-        assert!(of(&check(), &[("waiting", &Past::default())]).is_none());
+        assert!(of(&check(), &[("waiting", &ClusterHistory::default())]).is_none());
     }
 
     proptest! {
@@ -201,7 +201,7 @@ mod tests {
             values in prop::collection::vec(prop::num::f64::ANY.prop_filter("results have no NaN", |value| !value.is_nan()), 1..4),
         ) {
             let story = soaked(10, &Vec::from_iter(values.iter().copied().map(Some)));
-            let plot = of(&check(), &[("cluster", &story.past)]).unwrap();
+            let plot = of(&check(), &[("cluster", &story.history)]).unwrap();
             let bound = plot.out_of_bounds[0].end;
             for (tone, dots) in &plot.series[0].dots {
                 let side = if *tone == Tone::Bad { TOP..=bound } else { bound..=BOTTOM };

@@ -3,13 +3,13 @@
 use askama::Template;
 use switchyard_proto::v1::PlanStep;
 
-use super::{graph, rollout::Diff};
+use super::{graph, rollout::DryRunDiff};
 use crate::{
     model::{
         names::{Label, some_of},
-        project::{Ending, Outcome, Row},
+        project::{DeploymentRow, Ending, Outcome},
         run::Run,
-        states::{State, Tone},
+        states::{StateLabel, Tone},
     },
     picture::visible,
     render,
@@ -28,25 +28,25 @@ pub(crate) struct Link {
 
 #[derive(Template)]
 #[template(path = "project.html")]
-struct Page<'a> {
+struct ProjectPage<'a> {
     /// Marks the page's own style; its Content-Security-Policy allows nothing else.
     nonce: String,
     title: String,
-    verdict: State,
-    counts: Vec<(State, usize)>,
+    verdict: StateLabel,
+    counts: Vec<(StateLabel, usize)>,
     facts: Vec<(&'static str, String)>,
     graph: Result<graph::Graph, &'static str>,
-    deployments: Vec<Deployment<'a>>,
+    deployments: Vec<DeploymentSection<'a>>,
 }
 
-struct Deployment<'a> {
+struct DeploymentSection<'a> {
     position: usize,
     name: &'a str,
-    state: State,
+    state: StateLabel,
     details: String,
     place: String,
     findings: String,
-    diff: Diff,
+    diff: DryRunDiff,
     links: &'a [Link],
     is_open: bool,
 }
@@ -61,14 +61,14 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
         let with_diffs = row.shown().map(|shown| row.preview.as_ref().unwrap_or(shown));
         let needs: Vec<_> = row.needs.iter().map(|&need| &outcome.rows[need].name).collect();
         let needs = if needs.is_empty() { String::new() } else { format!(", needs {}", some_of(&needs, NAMED)) };
-        deployments.push(Deployment {
+        deployments.push(DeploymentSection {
             position,
             name: &row.name,
             state,
             details: render::project::details(row),
             place: format!("Namespace {} on {}{needs}", row.namespace, some_of(&row.clusters, NAMED)),
             findings: anstream::adapter::strip_str(&render::project::findings(row).join("\n")).to_string(),
-            diff: Diff::of(&with_diffs.map(|recorded| recorded.run()).unwrap_or_default()),
+            diff: DryRunDiff::of(&with_diffs.map(|recorded| recorded.run()).unwrap_or_default()),
             links,
             is_open: state.tone == Tone::Bad || (changed <= FEW && row.ending != Ending::Unchanged),
         });
@@ -78,14 +78,15 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
     let mut clusters: Vec<_> = outcome.rows.iter().flat_map(|row| &row.clusters).collect();
     clusters.sort();
     clusters.dedup();
-    let trace = outcome.rows.iter().filter_map(Row::shown).map(|recorded| recorded.run().started.trace_id).next();
+    let trace =
+        outcome.rows.iter().filter_map(DeploymentRow::shown).map(|recorded| recorded.run().started.trace_id).next();
     let mut facts = vec![
         ("Clusters", some_of(&clusters, NAMED)),
         ("Took", super::timeline::time(outcome.elapsed)),
         ("Trace", trace.unwrap_or_default()),
     ];
     facts.retain(|(_, value)| !value.is_empty());
-    let page = Page {
+    let page = ProjectPage {
         nonce: uuid::Uuid::new_v4().simple().to_string(),
         title: format!("{} {} in {}", outcome.verb.heading(), outcome.project, outcome.environment),
         verdict: outcome.verdict(),
@@ -99,7 +100,7 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
 
 /// Draws the deployments as the steps of a plan are drawn.
 fn graph_of(outcome: &Outcome) -> Result<graph::Graph, &'static str> {
-    let step = |(position, row): (usize, &Row)| PlanStep {
+    let step = |(position, row): (usize, &DeploymentRow)| PlanStep {
         id: position.to_string(),
         depends_on: row.needs.iter().map(usize::to_string).collect(),
         ..PlanStep::default()

@@ -8,13 +8,13 @@ use std::collections::HashMap;
 use askama::Template;
 use switchyard_proto::v1::{RolloutCluster, RolloutStage};
 
-pub(crate) use self::diff::Diff;
+pub(crate) use self::diff::DryRunDiff;
 use super::plot::{self, Plot};
 use crate::{
     model::{
         checks::{self, Summary},
         names::{some_of, time},
-        phases::Pasts,
+        phases::ClusterHistories,
         rollout::{
             Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, stage_name, subject, warnings,
         },
@@ -32,52 +32,52 @@ const DIFFS: usize = 50;
 
 /// What is known of a rollout and its runs.
 #[derive(Default)]
-pub(crate) struct Report {
+pub(crate) struct RolloutReport {
     pub(crate) view: View,
-    pub(crate) pasts: Pasts,
+    pub(crate) histories: ClusterHistories,
     /// The relative URL of each run's report, by the run's id.
     pub(crate) links: HashMap<String, String>,
     /// What each dry run of [`dry_runs_shown`](Self::dry_runs_shown) has found, by its id, unless it has expired.
-    pub(crate) diffs: HashMap<String, Diff>,
+    pub(crate) diffs: HashMap<String, DryRunDiff>,
 }
 
 #[derive(Template)]
 #[template(path = "rollout.html")]
-struct Page<'a> {
+struct RolloutPage<'a> {
     nonce: String,
     title: String,
     state: Badge,
     facts: Vec<(&'static str, String)>,
     notices: Vec<String>,
     counts: Vec<(Badge, usize)>,
-    stages: Vec<Stage>,
+    stages: Vec<StageSection>,
     has_checks: bool,
     /// The names of the clusters that have a diff in common, and that diff.
-    diffs: Vec<(Vec<&'a str>, Option<&'a Diff>)>,
+    diffs: Vec<(Vec<&'a str>, Option<&'a DryRunDiff>)>,
     diffs_left_out: usize,
 }
 
-struct Stage {
+struct StageSection {
     name: String,
     state: Badge,
     facts: Vec<(&'static str, String)>,
     checks: Vec<(Summary, Option<Plot>)>,
     count: usize,
-    clusters: Vec<Cluster>,
+    clusters: Vec<ClusterTile>,
     /// Large groups of clusters in one state, which would push the next stage far down the page.
-    folded: Vec<Vec<Cluster>>,
+    folded: Vec<Vec<ClusterTile>>,
 }
 
-struct Cluster {
+struct ClusterTile {
     name: String,
     state: Badge,
     note: String,
     /// The latest result of each check.
     checks: Vec<String>,
-    times: Vec<times::Row>,
+    times: Vec<times::PhaseRow>,
 }
 
-impl Report {
+impl RolloutReport {
     /// Returns the ids of the dry runs whose diffs the page shows.
     pub(crate) fn dry_runs_shown(&self) -> Vec<String> {
         self.view.by_diff(|_| true).into_iter().take(DIFFS).map(|(run_id, _)| run_id.to_owned()).collect()
@@ -96,7 +96,7 @@ impl Report {
         let diffs = by_diff.iter().take(DIFFS).map(|(run_id, clusters)| {
             (clusters.iter().map(|cluster| cluster.name.as_str()).collect(), self.diffs.get(*run_id))
         });
-        let page = Page {
+        let page = RolloutPage {
             nonce: uuid::Uuid::new_v4().simple().to_string(),
             title: format!("Rollout of {}", subject(info)),
             state: rollout_badge(info),
@@ -117,19 +117,19 @@ impl Report {
         Ok(visible(&page.render()?, &['\n', '\t']))
     }
 
-    fn stage(&self, stage: &RolloutStage) -> Stage {
+    fn stage(&self, stage: &RolloutStage) -> StageSection {
         let members = self.view.members(stage);
         let count = members.len();
         let settings = stage.settings.clone().unwrap_or_default();
-        let pasts: Vec<_> =
-            members.iter().filter_map(|member| Some((member.name.as_str(), self.pasts.of(member)?))).collect();
+        let histories: Vec<_> =
+            members.iter().filter_map(|member| Some((member.name.as_str(), self.histories.of(member)?))).collect();
         let mut facts = known([
             ("Settings", rules(&settings, count)),
             ("Approved", format!("{} {}", time(stage.approved), stage.approved_by).trim().into()),
             ("Trace", stage.trace_id.clone()),
         ]);
-        facts.extend(times::spans(&pasts));
-        let checks = settings.checks.iter().map(|check| (Summary::new(check, &members), plot::of(check, &pasts)));
+        facts.extend(times::spans(&histories));
+        let checks = settings.checks.iter().map(|check| (Summary::new(check, &members), plot::of(check, &histories)));
         let checks = checks.collect();
         let mut clusters = Vec::new();
         let mut folded = Vec::new();
@@ -142,15 +142,15 @@ impl Report {
             }
         }
         let state = self.view.stage_badge(stage);
-        Stage { name: stage_name(stage).into(), state, facts, checks, count, clusters, folded }
+        StageSection { name: stage_name(stage).into(), state, facts, checks, count, clusters, folded }
     }
 
-    fn cluster(&self, cluster: &RolloutCluster) -> Cluster {
+    fn cluster(&self, cluster: &RolloutCluster) -> ClusterTile {
         let mut notes = vec![with_flags(&cluster.cause), with_flags(&cluster.waits_for)];
         notes.extend(warnings(cluster));
         notes.retain(|note| !note.is_empty());
-        let rows = self.pasts.of(cluster).map(|past| times::rows(past, &self.view.info, &self.links));
-        Cluster {
+        let rows = self.histories.of(cluster).map(|history| times::rows(history, &self.view.info, &self.links));
+        ClusterTile {
             name: cluster.name.clone(),
             state: cluster_badge(cluster),
             note: notes.join("\n"),
@@ -190,10 +190,10 @@ mod tests {
                 ..Default::default()
             })
         };
-        let mut report = Report::default();
+        let mut report = RolloutReport::default();
         for event in [stage].into_iter().chain((0..DIFFS + 7).map(cluster)) {
             let event = v1::WatchRolloutResponse { event: Some(event), ..Default::default() };
-            report.pasts.take(&event);
+            report.histories.take(&event);
             report.view.take(event);
         }
 

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap, ops::Range, time::Duration};
 
 use crate::model::{
     run::Run,
-    states::{State, Tone},
+    states::{StateLabel, Tone},
 };
 
 /// A target with more bars than this shows only the notable ones at first.
@@ -15,11 +15,11 @@ const SLOWEST: usize = 8;
 pub(super) struct Timeline {
     /// Position in percent, and text.
     pub(super) ticks: Vec<(f64, String)>,
-    pub(super) targets: Vec<Target>,
+    pub(super) targets: Vec<TimelineTarget>,
     pub(super) critical_path: Vec<usize>,
 }
 
-pub(super) struct Target {
+pub(super) struct TimelineTarget {
     pub(super) name: String,
     pub(super) bars: Vec<Bar>,
     pub(super) folded: Vec<Bar>,
@@ -29,7 +29,7 @@ pub(super) struct Target {
 
 pub(super) struct Bar {
     pub(super) component: usize,
-    pub(super) state: State,
+    pub(super) state: StateLabel,
     /// In percent of the run, like `width`.
     pub(super) left: f64,
     pub(super) width: f64,
@@ -52,7 +52,7 @@ pub(super) fn of(run: &Run) -> Timeline {
             let Some((ended, took)) = unit.ended.zip(took) else { continue };
             let width = percent(took.min(ended)).max(0.3);
             let left = percent(ended.saturating_sub(took)).min(100.0 - width);
-            let state = State::of_target(unit.result);
+            let state = StateLabel::of_target(unit.result);
             bars.entry(target).or_default().push(Bar { component: ix, state, left, width, took });
         }
     }
@@ -69,10 +69,10 @@ pub(super) fn of(run: &Run) -> Timeline {
     }
 }
 
-fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> Target {
+fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> TimelineTarget {
     bars.sort_by(|a, b| a.left.total_cmp(&b.left));
     if bars.len() <= MAX_OPEN {
-        return Target { name: name.into(), bars, folded: Vec::new(), overview: String::new() };
+        return TimelineTarget { name: name.into(), bars, folded: Vec::new(), overview: String::new() };
     }
     let line = |(ix, bar): (usize, &Bar)| {
         format!("M{:.2} {:.1}h{}", bar.left, 100.0 * ix as f64 / bars.len() as f64, bar.width)
@@ -85,7 +85,7 @@ fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> Target {
             || bar.state.tone == Tone::Bad
             || (Reverse(bar.took), bar.component) < slowest[SLOWEST]
     });
-    Target { name: name.into(), bars, folded, overview }
+    TimelineTarget { name: name.into(), bars, folded, overview }
 }
 
 /// Returns at most eight round times from zero to below `length`, each with its text.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use memchr::memmem;
 use serde_json::{Value, json};
 
-use super::{CIPHERTEXT, Decrypted, in_output::carries_ciphertext, is_ciphertext, is_comment};
+use super::{CIPHERTEXT, DecryptedFile, in_output::carries_ciphertext, is_ciphertext, is_comment};
 use crate::yaml;
 
 /// The fields that name an object. They are shown wherever the object is, so masking them elsewhere would hide nothing.
@@ -12,7 +12,7 @@ const IDENTITY: [&str; 4] = ["/apiVersion", "/kind", "/metadata/name", "/metadat
 
 /// The formats of SOPS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
+pub(super) enum SopsFormat {
     Yaml,
     Json,
     Dotenv,
@@ -21,7 +21,7 @@ pub(super) enum Format {
     Binary,
 }
 
-impl Format {
+impl SopsFormat {
     /// Returns `None` if the file is not encrypted, or is an object that a controller decrypts.
     pub(super) fn of(name: &str, content: &[u8]) -> Option<Self> {
         memmem::find(content, CIPHERTEXT.as_bytes())?;
@@ -52,7 +52,7 @@ impl Format {
     }
 
     /// Pairs the values of a file with those of its plain text.
-    pub(super) fn compare(self, encrypted: &[u8], plain: Bytes) -> Decrypted {
+    pub(super) fn compare(self, encrypted: &[u8], plain: Bytes) -> DecryptedFile {
         let [before, after] = match self {
             Self::Yaml | Self::Json => [encrypted, &plain].map(yaml::documents),
             Self::Dotenv | Self::Ini => [encrypted, &plain].map(settings),
@@ -74,7 +74,7 @@ impl Format {
                 _ => None,
             }));
         }
-        Decrypted { content: plain, values, secret_values }
+        DecryptedFile { content: plain, values, secret_values }
     }
 
     /// Returns a file of the same shape, in which each encrypted value is replaced by a harmless one of its type.

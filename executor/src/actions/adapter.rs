@@ -17,20 +17,23 @@ use switchyard_proto::v1::{self, Operation};
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-use self::{before::Before, judge::Judged};
-use super::{Attempt, Checked, Done, ObjectId, Order, Ready, context::Context, sightings::Sighting};
+use self::{before::StateBeforeCall, judge::Judged};
+use super::{
+    AttemptRequest, AttemptResult, ClusterCheckResult, ObjectId, Ready, UnitSuccess, context::Context,
+    ready_observations::ReadyObservation,
+};
 use crate::{
-    clients::adapter::{Adapters, Call, Error, oam},
+    clients::adapter::{AdapterCall, Adapters, Error, oam},
     kubernetes::objects::{
-        definition,
-        look::Place,
-        readiness::{self, Awaited},
+        crd,
+        look::ObjectLocation,
+        readiness::{self, ReadinessTarget},
     },
     mask::{Secrets, Unmasked},
     plan::{self, outcome::UnitOutcome, target::ClusterIx},
     policy::{
         deletion::Live,
-        readiness::{Written, restarts},
+        readiness::{AwaitedWrite, restarts},
         responses::classify::{self, Verdict},
         resume::{Checkpoint, checkpoint},
     },
@@ -50,9 +53,9 @@ pub(super) struct ByAdapter<'a> {
 
 /// One attempt at a variant of a component.
 #[derive(Clone, Copy)]
-struct Task<'a> {
-    work: &'a plan::Adapter,
-    order: &'a Order,
+struct AdapterTask<'a> {
+    work: &'a plan::AdapterWork,
+    order: &'a AttemptRequest,
     /// `host:port` of the adapter.
     address: &'a str,
     removes: bool,
@@ -60,10 +63,10 @@ struct Task<'a> {
 
 impl ByAdapter<'_> {
     /// Has the adapter write or remove one variant of a step.
-    async fn call(&self, work: &plan::Adapter, order: &Order) -> Attempt {
+    async fn call(&self, work: &plan::AdapterWork, order: &AttemptRequest) -> AttemptResult {
         let adapter = self.adapters.at(&work.host, work.port);
         let removes = self.cx.plan.operation == Operation::Undeploy;
-        let task = Task { work, order, address: adapter.address(), removes };
+        let task = AdapterTask { work, order, address: adapter.address(), removes };
         let is_of_variant = |call: &&Vec<checkpoint::BeforeCall>| {
             call.iter().any(|before| work.clusters.iter().any(|at| u32::from(at.0) == before.cluster))
         };
@@ -90,7 +93,7 @@ impl ByAdapter<'_> {
         let (idle, called): (Vec<_>, Vec<_>) = before.iter().partition(|(_, before)| before.is_idle(removes));
         let kubeconfigs = join_all(called.iter().map(|(at, _)| self.cx.sites[*at].for_adapter_call())).await;
         let declaration = self.declaration(work, deadline).await;
-        let call = Call {
+        let call = AdapterCall {
             protocol: work.protocol,
             removes,
             declaration: &declaration,
@@ -102,27 +105,27 @@ impl ByAdapter<'_> {
         };
         let announced = || {
             let clusters = called.iter().map(|(at, before)| before.stored(*at)).collect();
-            Checkpoint::Call(checkpoint::Call { step: order.step.0, clusters })
+            Checkpoint::Call(checkpoint::AdapterCallCheckpoint { step: order.step.0, clusters })
         };
         if let Err(failure) = self.cx.recorder.commit(announced).await {
-            return Attempt::ended(Verdict::Refused(failure));
+            return AttemptResult::ended(Verdict::Refused(failure));
         }
-        let answer = turn.call(&call).await;
-        if let Err(error) = &answer
+        let response = turn.call(&call).await;
+        if let Err(error) = &response
             && !error.may_have_acted()
         {
             self.cx.recorder.note(|| Checkpoint::NotCalled(order.step.0));
             return self.attempt(task, judge::not_called(error), 0, Vec::new());
         }
-        self.conclude(task, &answer, &called, &idle, note).await
+        self.conclude(task, &response, &called, &idle, note).await
     }
 
     /// Finds out from the clusters what became of a call that an earlier owner of the run has made. The adapter may still be at
     /// work, so it is not called again.
-    async fn check_earlier_call(&self, task: Task<'_>, recorded: &[checkpoint::BeforeCall]) -> Attempt {
+    async fn check_earlier_call(&self, task: AdapterTask<'_>, recorded: &[checkpoint::BeforeCall]) -> AttemptResult {
         let restored = |&at: &ClusterIx| {
-            let recorded = recorded.iter().find(|it| it.cluster == u32::from(at.0));
-            recorded.map(|it| (at, Before::restored(it))).ok_or(at)
+            let recorded = recorded.iter().find(|before_call| before_call.cluster == u32::from(at.0));
+            recorded.map(|before_call| (at, StateBeforeCall::restored(before_call))).ok_or(at)
         };
         let mut called = Vec::new();
         let mut others = Vec::new();
@@ -134,34 +137,37 @@ impl ByAdapter<'_> {
         }
         let idle = self.look_before(task, &others, task.order.deadline.min(Instant::now() + LONGEST_LOOK)).await;
         let why = "the executor that called it recorded no answer".into();
-        let answer = Err(Error::Lost { address: task.address.into(), why });
-        self.conclude(task, &answer, &Vec::from_iter(&called), &Vec::from_iter(&idle), None).await
+        let response = Err(Error::Lost { address: task.address.into(), why });
+        self.conclude(task, &response, &Vec::from_iter(&called), &Vec::from_iter(&idle), None).await
     }
 
     /// Checks the clusters after a call, and returns its result.
     async fn conclude(
         &self,
-        task: Task<'_>,
-        answer: &Result<Unmasked, Error>,
-        called: &[&(ClusterIx, Before)],
-        idle: &[&(ClusterIx, Before)],
+        task: AdapterTask<'_>,
+        response: &Result<Unmasked, Error>,
+        called: &[&(ClusterIx, StateBeforeCall)],
+        idle: &[&(ClusterIx, StateBeforeCall)],
         note: Option<String>,
-    ) -> Attempt {
-        let Task { work, order, removes, .. } = task;
-        let looks = self.look_after(task, answer, called).await;
-        let mut judged = judge::judge(task, answer, &looks);
+    ) -> AttemptResult {
+        let AdapterTask { work, order, removes, .. } = task;
+        let looks = self.look_after(task, response, called).await;
+        let mut judged = judge::judge(task, response, &looks);
         judged.warnings.extend(note);
-        let otherwise =
-            if matches!(answer, Err(Error::Failed { .. })) { UnitOutcome::Failed } else { UnitOutcome::Indeterminate };
+        let otherwise = if matches!(response, Err(Error::Failed { .. })) {
+            UnitOutcome::Failed
+        } else {
+            UnitOutcome::Indeterminate
+        };
         let mut checked: Vec<_> = looks.iter().map(|look| look.account(removes, otherwise)).collect();
         checked.extend(idle.iter().map(|(at, before)| before.account(*at, removes)));
         let mut attempt = self.attempt(task, judged, 1, checked);
         if removes
             && attempt.result.is_ok()
-            && let Some(plan::Direct { head, .. }) = &work.object
+            && let Some(plan::DirectObject { head, .. }) = &work.object
         {
             for (at, before) in called {
-                let Before::There { uid, .. } = before else { continue };
+                let StateBeforeCall::There { uid, .. } = before else { continue };
                 let metadata = &Metadata { uid: uid.clone(), name: head.metadata.name.clone(), ..Metadata::default() };
                 let object = Live { api_version: &head.api_version, kind: &head.kind, plural: "", metadata };
                 self.cx.judge(*at, Some(order.step)).removed(object);
@@ -175,14 +181,20 @@ impl ByAdapter<'_> {
         attempt
     }
 
-    fn attempt(&self, task: Task<'_>, judged: Judged, sent: u32, checked: Vec<Checked>) -> Attempt {
+    fn attempt(
+        &self,
+        task: AdapterTask<'_>,
+        judged: Judged,
+        sent: u32,
+        checked: Vec<ClusterCheckResult>,
+    ) -> AttemptResult {
         let Judged { result, warnings } = judged;
-        Attempt { checked, ..Attempt::new(result.map(|change| done(task.work, change)), sent, warnings) }
+        AttemptResult { checked, ..AttemptResult::new(result.map(|change| done(task.work, change)), sent, warnings) }
     }
 
     /// Returns the reason why the adapter must not be called any more: the run was stopped, or another run may hold one
     /// of the clusters by now (case 261).
-    fn hindrance(&self, work: &plan::Adapter, stop: &CancellationToken) -> Option<String> {
+    fn hindrance(&self, work: &plan::AdapterWork, stop: &CancellationToken) -> Option<String> {
         if stop.is_cancelled() {
             return Some("the run was stopped".into());
         }
@@ -192,7 +204,7 @@ impl ByAdapter<'_> {
 
     /// Returns the component as it is sent to the adapter: without a namespace if its kind is cluster-scoped, as on the
     /// direct path (D10). The check before the call has already discovered the kind.
-    async fn declaration<'a>(&self, work: &'a plan::Adapter, deadline: Instant) -> Cow<'a, str> {
+    async fn declaration<'a>(&self, work: &'a plan::AdapterWork, deadline: Instant) -> Cow<'a, str> {
         let declaration = Cow::Borrowed(work.declaration.as_str());
         let Some(object) = work.object.as_ref().filter(|object| object.head.metadata.namespace.is_some()) else {
             return declaration;
@@ -209,33 +221,34 @@ impl ByAdapter<'_> {
 
     /// Waits until a definition is served, because objects of its kind cannot be written earlier (D16). The check after
     /// the call finds out whether it is.
-    async fn await_definition(&self, work: &plan::Adapter, stop: &CancellationToken, deadline: Instant) {
-        let Some(plan::Direct { head, manifest, .. }) = work.object.as_ref().filter(|it| it.head.is_definition())
+    async fn await_crd(&self, work: &plan::AdapterWork, stop: &CancellationToken, deadline: Instant) {
+        let Some(plan::DirectObject { head, manifest, .. }) =
+            work.object.as_ref().filter(|object| object.head.is_crd())
         else {
             return;
         };
         let deadline = deadline.min(Instant::now() + LONGEST_LOOK);
         let waits = work.clusters.iter().map(|&at| {
             let cluster = self.cx.cluster(at);
-            definition::served(cluster, &head.api_version, &head.metadata.name, manifest, stop, deadline)
+            crd::served(cluster, &head.api_version, &head.metadata.name, manifest, stop, deadline)
         });
         join_all(waits).await;
     }
 
     /// Waits until the object is ready on a cluster where it was found, as the direct path does (D16).
-    async fn until_ready(&self, checked: &mut Checked, order: &Order) {
+    async fn until_ready(&self, checked: &mut ClusterCheckResult, order: &AttemptRequest) {
         let cluster = self.cx.cluster(checked.cluster);
         let planned = self.cx.plan.steps[order.step].object_on(checked.cluster);
         let (Some(object), UnitOutcome::Succeeded) = (planned, checked.outcome) else { return };
         let Ok(place) = cluster.locate(&self.cx.subject(object, cluster), order.deadline).await else { return };
-        let Place { subject, resource } = &place;
+        let ObjectLocation { subject, resource } = &place;
         let design_id = &self.cx.plan.design.id;
         let secrets = || Secrets::around(&object.manifest, &self.cx.secrets);
         let show = |report| order.progress.waiting(Ready::masked(report, &secrets()));
         let changed = (checked.change != Some(v1::Change::Unchanged)).then(Instant::now);
-        let written = Written { is_unchanged: changed.is_none(), ..Written::default() };
+        let written = AwaitedWrite { is_unchanged: changed.is_none(), ..AwaitedWrite::default() };
         let is_required = self.cx.plan.options.require_ready;
-        let awaited = Awaited {
+        let awaited = ReadinessTarget {
             is_hook: false,
             subject: subject.clone(),
             resource,
@@ -249,19 +262,19 @@ impl ByAdapter<'_> {
         let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
         if report.readiness == v1::Readiness::Ready {
             let declared = serde_json::from_slice(&object.manifest).unwrap_or_default();
-            let sighting = Sighting {
+            let observation = ReadyObservation {
                 ready: Instant::now(),
                 changed,
                 lacks_probe: restarts::lacks_probe(&declared),
                 is_reported: false,
             };
-            self.cx.sightings.note((order.step, checked.cluster), sighting);
+            self.cx.ready_observations.note((order.step, checked.cluster), observation);
         }
         checked.readiness = Some(Ready::with_log(cluster, report, secrets, &order.stop).await);
     }
 }
 
-fn done(work: &plan::Adapter, change: v1::Change) -> Done {
+fn done(work: &plan::AdapterWork, change: v1::Change) -> UnitSuccess {
     let object = work.object.as_ref().map(|object| ObjectId {
         api_version: object.head.api_version.clone(),
         kind: object.head.kind.clone(),
@@ -269,5 +282,5 @@ fn done(work: &plan::Adapter, change: v1::Change) -> Done {
         name: object.head.metadata.name.clone(),
         ..Default::default()
     });
-    Done::new(change, object)
+    UnitSuccess::new(change, object)
 }

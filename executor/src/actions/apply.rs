@@ -1,9 +1,9 @@
-//! What applying an object does. A deployment and its dry run take this one path, and differ only in their [`Writer`]. A comparison
+//! What applying an object does. A deployment and its dry run take this one path, and differ only in their [`ApplyWriter`]. A comparison
 //! asks the same functions, but stops at the object's state and gets past no refusal.
 //!
 //! Before the apply, [`hold`] finds the objects that are not written at all. The common case is then one PATCH. Only if the API
 //! server refuses it is the object read, to see whether the run may get past the refusal. Nothing in this module writes: it sends
-//! reads and dry runs, and leaves writes to the [`Writer`].
+//! reads and dry runs, and leaves writes to the [`ApplyWriter`].
 
 pub(super) mod adjust;
 pub(super) mod conflict;
@@ -17,45 +17,51 @@ pub(super) mod refusal;
 use serde_json::Value;
 
 use self::{
-    conflict::{Settled, Shared},
-    hold::Left,
+    conflict::{Settled, SharedObject},
+    hold::UntouchedObject,
 };
-use super::task::Task;
+use super::task::ObjectTask;
 use crate::{
-    kubernetes::objects::apply::Outcome,
+    kubernetes::objects::apply::PatchOutcome,
     policy::{
-        ownership::Conflict,
+        ownership::FieldConflict,
         responses::{classify::Verdict, failure::Reason},
     },
 };
 
 /// Carries out the writes that [`apply`] decides on, or works out what they would do.
-pub(super) trait Writer {
+pub(super) trait ApplyWriter {
     /// What a successful apply returns.
     type Applied;
 
     /// Applies the object.
-    async fn send(&mut self, task: &Task<'_>, force: bool) -> Outcome<Self::Applied>;
+    async fn send(&mut self, task: &ObjectTask<'_>, force: bool) -> PatchOutcome<Self::Applied>;
 
     /// Moves the fields of former managers to the design's own, if they may be why an apply was `refused`. Reports whether it has.
-    async fn migrate(&mut self, task: &Task<'_>, refused: &Verdict) -> Result<bool, Verdict>;
+    async fn migrate(&mut self, task: &ObjectTask<'_>, refused: &Verdict) -> Result<bool, Verdict>;
 
     /// Records that the design uses an object of another design.
-    async fn share(&mut self, task: &Task<'_>, shared: Shared) -> Result<Self::Applied, Verdict>;
+    async fn share(&mut self, task: &ObjectTask<'_>, shared: SharedObject) -> Result<Self::Applied, Verdict>;
 
     /// Takes over the fields of `live` that make the object invalid, and applies it, which removes them.
-    async fn clear(&mut self, task: &Task<'_>, force: bool, live: Value) -> Outcome<Self::Applied>;
+    async fn clear(&mut self, task: &ObjectTask<'_>, force: bool, live: Value) -> PatchOutcome<Self::Applied>;
 
     /// Empties fields of `live` with the operations of a JSON patch, and applies the object.
-    async fn empty(&mut self, task: &Task<'_>, force: bool, live: Value, edits: Vec<Value>) -> Outcome<Self::Applied>;
+    async fn empty(
+        &mut self,
+        task: &ObjectTask<'_>,
+        force: bool,
+        live: Value,
+        edits: Vec<Value>,
+    ) -> PatchOutcome<Self::Applied>;
 
     /// Deletes `live`, and creates the object again.
-    async fn recreate(&mut self, task: &Task<'_>, live: Value) -> Outcome<Self::Applied>;
+    async fn recreate(&mut self, task: &ObjectTask<'_>, live: Value) -> PatchOutcome<Self::Applied>;
 }
 
 /// The end of an apply that was not held back.
-pub(super) struct Sent<T> {
-    pub(super) outcome: Outcome<T>,
+pub(super) struct ApplyOutcome<T> {
+    pub(super) outcome: PatchOutcome<T>,
     /// The other design that the object belongs to, if it was only shared.
     pub(super) shared_with: Option<Box<str>>,
     /// Whether it conflicted with values of a manager that is no design.
@@ -63,40 +69,43 @@ pub(super) struct Sent<T> {
 }
 
 /// Why no remedy is tried for a refused apply.
-pub(super) enum Stop {
+pub(super) enum NoRemedyReason {
     /// The object has turned out to be paused.
-    Paused(Box<Left>),
+    Paused(Box<UntouchedObject>),
     /// Its fields could not be migrated. That refusal is not about the manifest, so it is no reason to remove or recreate anything.
     NotMigrated(Box<Verdict>),
 }
 
 /// Applies the object, and gets past a refusal where the run may.
-pub(super) async fn apply<W: Writer>(task: &Task<'_>, writer: &mut W) -> Result<Sent<W::Applied>, Stop> {
-    let sent = Sent { outcome: writer.send(task, false).await, shared_with: None, has_conflicted: false };
+pub(super) async fn apply<W: ApplyWriter>(
+    task: &ObjectTask<'_>,
+    writer: &mut W,
+) -> Result<ApplyOutcome<W::Applied>, NoRemedyReason> {
+    let sent = ApplyOutcome { outcome: writer.send(task, false).await, shared_with: None, has_conflicted: false };
     match sent.outcome.result {
-        Err(Verdict::Refused(_)) => Box::pin(get_past(task, writer, sent)).await,
+        Err(Verdict::Refused(_)) => Box::pin(resolve_refusals(task, writer, sent)).await,
         Ok(_) | Err(_) => Ok(sent),
     }
 }
 
 /// Tries a migration, and then the remedy for each kind of refusal in the order in which an API server checks: conflicts, validity,
 /// immutable fields.
-async fn get_past<W: Writer>(
-    task: &Task<'_>,
+async fn resolve_refusals<W: ApplyWriter>(
+    task: &ObjectTask<'_>,
     writer: &mut W,
-    Sent { mut outcome, mut shared_with, mut has_conflicted }: Sent<W::Applied>,
-) -> Result<Sent<W::Applied>, Stop> {
+    ApplyOutcome { mut outcome, mut shared_with, mut has_conflicted }: ApplyOutcome<W::Applied>,
+) -> Result<ApplyOutcome<W::Applied>, NoRemedyReason> {
     if let Err(refused) = &outcome.result
-        && writer.migrate(task, refused).await.map_err(|verdict| Stop::NotMigrated(verdict.into()))?
+        && writer.migrate(task, refused).await.map_err(|verdict| NoRemedyReason::NotMigrated(verdict.into()))?
     {
         outcome = writer.send(task, false).await;
     }
     let mut force = false;
     if let Some(failure) = refusal::of(&outcome, Reason::Conflict) {
         if let Some(paused) = hold::in_conflict(task).await {
-            return Err(Stop::Paused(paused));
+            return Err(NoRemedyReason::Paused(paused));
         }
-        has_conflicted = Conflict::of(&failure.causes).is_some_and(|it| it.others);
+        has_conflicted = FieldConflict::of(&failure.causes).is_some_and(|conflict| conflict.others);
         match conflict::settle(task, failure).await {
             Ok(Settled::Force { from }) => {
                 force = true;
@@ -138,15 +147,15 @@ async fn get_past<W: Writer>(
             Err(verdict) => outcome.result = Err(verdict),
         }
     }
-    Ok(Sent { outcome, shared_with, has_conflicted })
+    Ok(ApplyOutcome { outcome, shared_with, has_conflicted })
 }
 
 /// Returns the outcome of a further request, with the warnings of those before it.
-fn after<T>(mut warnings: Vec<String>, next: Outcome<T>) -> Outcome<T> {
+fn after<T>(mut warnings: Vec<String>, next: PatchOutcome<T>) -> PatchOutcome<T> {
     warnings.extend(next.warnings);
-    Outcome { result: next.result, warnings }
+    PatchOutcome { result: next.result, warnings }
 }
 
-pub(super) fn failed<T>(verdict: Verdict) -> Outcome<T> {
-    Outcome { result: Err(verdict), warnings: Vec::new() }
+pub(super) fn failed<T>(verdict: Verdict) -> PatchOutcome<T> {
+    PatchOutcome { result: Err(verdict), warnings: Vec::new() }
 }

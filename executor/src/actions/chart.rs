@@ -29,8 +29,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span, field::Empty};
 
-use self::{fetch::Fetched, identity::Identity, values::Values};
-use super::{Need, NeedDone, NeedFailed, Needs, Progress, Site, context::Context, direct::Direct};
+use self::{fetch::Fetched, identity::ChartIdentity, values::ReleaseValues};
+use super::{
+    ClusterHandle, NeedDone, NeedFailed, Needs, PrerequisiteOutcome, ProgressReporter, context::Context,
+    direct::DirectActions,
+};
 use crate::{
     clients::helm::{Bounds, Helm, Places},
     kubernetes::{
@@ -39,12 +42,12 @@ use crate::{
     },
     mask::OfDesign,
     plan::{
-        Mode, Plan,
+        Plan, RunMode,
         outcome::UnitOutcome,
         target::{ClusterIx, Clusters, StepIx, Target},
     },
     policy::{
-        deletion::State,
+        deletion::DeletionState,
         responses::{
             classify,
             failure::{Failure, Reason},
@@ -62,7 +65,7 @@ const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// One chart in one namespace of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
+struct ChartKey {
     cluster: ClusterIx,
     /// May hold credentials.
     url: String,
@@ -71,49 +74,49 @@ struct Key {
     namespace: String,
 }
 
-type Once<K, V> = Mutex<BTreeMap<K, Arc<OnceCell<V>>>>;
+type OnceMap<K, V> = Mutex<BTreeMap<K, Arc<OnceCell<V>>>>;
 
 /// Installs and removes the charts of one run.
-pub(crate) struct Charts {
+pub(crate) struct ChartInstaller {
     plan: Arc<Plan>,
-    sites: Arc<Clusters<Site>>,
+    sites: Arc<Clusters<ClusterHandle>>,
     manner: &'static Manner,
     helm: Arc<Helm>,
     places: Places,
     /// Namespaces that components want a chart in, by cluster and chart.
-    namespaces: BTreeMap<(ClusterIx, Identity), BTreeSet<String>>,
+    namespaces: BTreeMap<(ClusterIx, ChartIdentity), BTreeSet<String>>,
     /// One step for each distinct text of values that components want a release with, by cluster, chart and namespace.
-    values: BTreeMap<(ClusterIx, Identity, String), Vec<StepIx>>,
+    values: BTreeMap<(ClusterIx, ChartIdentity, String), Vec<StepIx>>,
     /// Steps that need a chart and have not been undeployed yet, by cluster and chart.
-    left: Mutex<BTreeMap<(ClusterIx, Identity), BTreeSet<StepIx>>>,
+    left: Mutex<BTreeMap<(ClusterIx, ChartIdentity), BTreeSet<StepIx>>>,
     /// Charts that were fetched, by URL and version.
-    fetched: Once<(String, String), Result<Arc<Fetched>, Failure>>,
+    fetched: OnceMap<(String, String), Result<Arc<Fetched>, Failure>>,
     /// Results that are the same for all units that need the chart.
-    results: Once<Key, Need>,
+    results: OnceMap<ChartKey, PrerequisiteOutcome>,
     secrets: Arc<OfDesign>,
     /// Objects that controllers create in every namespace.
     default_objects: Arc<DefaultObjects>,
     /// None if other executors are not excluded.
     locking: Option<Locking>,
-    state: Arc<State>,
+    state: Arc<DeletionState>,
 }
 
 /// Work on one chart on one cluster.
 #[derive(Clone, Copy)]
-struct Task<'a> {
-    key: &'a Key,
+struct ChartTask<'a> {
+    key: &'a ChartKey,
     cluster: &'a Cluster,
     kubeconfig: &'a str,
     bounds: Bounds<'a>,
     /// Values to put the chart with. None: helm keeps those that the release has.
-    values: Option<&'a Values<'a>>,
+    values: Option<&'a ReleaseValues<'a>>,
     /// Values that the release has, once they have been read.
     recorded: Option<&'a serde_json::Value>,
 }
 
 /// Whether the work on a chart may change anything on the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Work {
+enum ChartWorkMode {
     Look,
     /// Only one run at a time may do this (case 345).
     Change,
@@ -121,7 +124,7 @@ enum Work {
 
 /// Flags for helm and wording of messages, for a run or for a dry run.
 struct Manner {
-    work: Work,
+    work: ChartWorkMode,
     /// Flags for every command that would change something.
     flags: &'static [&'static str],
     was: &'static str,
@@ -133,9 +136,9 @@ struct Manner {
 }
 
 const CARRY_OUT: Manner =
-    Manner { work: Work::Change, flags: &[], was: "was", was_not: "was not", caveat: "", removed: "" };
-const REHEARSE: Manner = Manner {
-    work: Work::Look,
+    Manner { work: ChartWorkMode::Change, flags: &[], was: "was", was_not: "was not", caveat: "", removed: "" };
+const DRY_RUN: Manner = Manner {
+    work: ChartWorkMode::Look,
     flags: &["--dry-run=server", "--hide-secret"],
     was: "would be",
     was_not: "would not be",
@@ -144,7 +147,7 @@ const REHEARSE: Manner = Manner {
 };
 
 /// Result of the work on a chart. In a dry run, the expected one.
-struct Done {
+struct ChartResult {
     change: Change,
     release: String,
     note: String,
@@ -163,14 +166,14 @@ impl From<Failure> for Failed {
     }
 }
 
-impl Key {
+impl ChartKey {
     /// Returns the chart's URL for messages, without credentials.
     fn shown(&self) -> String {
         switchyard_proto::presentable(&self.url)
     }
 
-    fn identity(&self) -> Identity {
-        Identity::of(&self.url)
+    fn identity(&self) -> ChartIdentity {
+        ChartIdentity::of(&self.url)
     }
 
     /// Refuses values that helm would not read as the URL of a chart and a namespace.
@@ -190,9 +193,9 @@ impl Key {
     }
 }
 
-impl Charts {
+impl ChartInstaller {
     /// Returns the charts of a run, with the results that its earlier owners have recorded. Does no work yet.
-    pub(crate) fn new(direct: &Direct, (helm, caller): (Arc<Helm>, &str), locking: Option<Locking>) -> Self {
+    pub(crate) fn new(direct: &DirectActions, (helm, caller): (Arc<Helm>, &str), locking: Option<Locking>) -> Self {
         let Context { plan, sites, secrets, default_objects, state, earlier, .. } = &direct.cx;
         let mut left = BTreeMap::<_, BTreeSet<_>>::new();
         let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
@@ -214,8 +217,8 @@ impl Charts {
         let charts = Self {
             places: helm.places(caller, sites.len()),
             manner: match plan.mode() {
-                Mode::Execute => &CARRY_OUT,
-                Mode::DryRun => &REHEARSE,
+                RunMode::Execute => &CARRY_OUT,
+                RunMode::DryRun => &DRY_RUN,
             },
             namespaces,
             values,
@@ -237,7 +240,7 @@ impl Charts {
     /// Takes over the results that earlier owners of the run have recorded, so that their work is not repeated.
     fn resume(&self, earlier: &ResumeState) {
         for (&(step, target), results) in &earlier.charts {
-            let needs = results.iter().filter_map(|it| Need::recorded(&self.plan, it));
+            let needs = results.iter().filter_map(|result| PrerequisiteOutcome::recorded(&self.plan, result));
             for (key, need) in keys(&self.plan, step, target).iter().zip(needs) {
                 if self.plan.undeploys() {
                     self.without(key, step);
@@ -259,7 +262,7 @@ impl Charts {
     }
 
     /// Removes what a removed unit needed, if nothing else needs it.
-    pub(crate) async fn clear_up(&self, progress: &Progress) -> Needs {
+    pub(crate) async fn clear_up(&self, progress: &ProgressReporter) -> Needs {
         if self.plan.operation != v1::Operation::Undeploy {
             return Vec::new();
         }
@@ -273,7 +276,7 @@ impl Charts {
         join_all(keys.iter().map(|key| async {
             let others = self.without(key, progress.step);
             let removes = self.plan.options.remove_dependencies && others.is_empty();
-            let work = if removes { self.manner.work } else { Work::Look };
+            let work = if removes { self.manner.work } else { ChartWorkMode::Look };
             let leave_or_remove =
                 || self.work_on(key, &stop, work, async |task| self.leave_or_remove(task, &others).await);
             match self.plan.options.remove_dependencies {
@@ -286,7 +289,7 @@ impl Charts {
     }
 
     /// Records that a step no longer needs the chart, unless its object is kept. Returns the components that still do, in any namespace.
-    fn without(&self, key: &Key, step: StepIx) -> Vec<&str> {
+    fn without(&self, key: &ChartKey, step: StepIx) -> Vec<&str> {
         let mut left = self.left.lock().expect("nothing panics while it holds the lock");
         let left = left.entry((key.cluster, key.identity())).or_default();
         if !self.state.stays(step, key.cluster) {
@@ -298,16 +301,16 @@ impl Charts {
     /// Does `work` on one chart on one cluster, and reports the result.
     async fn work_on(
         &self,
-        key: &Key,
+        key: &ChartKey,
         stop: &CancellationToken,
-        kind: Work,
-        work: impl AsyncFnOnce(&Task<'_>) -> Result<Done, Failed>,
-    ) -> Need {
+        kind: ChartWorkMode,
+        work: impl AsyncFnOnce(&ChartTask<'_>) -> Result<ChartResult, Failed>,
+    ) -> PrerequisiteOutcome {
         let cluster = &self.sites[key.cluster].cluster;
         let span = span(key, cluster);
         let (result, call) = errors::with_last_call(self.in_turn(key, stop, kind, work).instrument(span.clone())).await;
         let (release, result) = match result {
-            Ok(Done { change, release, note }) => {
+            Ok(ChartResult { change, release, note }) => {
                 span.record(attributes::RELEASE, &release).record(attributes::CHART_NOTE, &note);
                 (release, Ok(NeedDone { change, note }))
             }
@@ -325,34 +328,35 @@ impl Charts {
                 (release, Err(NeedFailed { outcome, failure }))
             }
         };
-        Need { cluster: key.cluster, namespace: key.namespace.clone(), release, result }
+        PrerequisiteOutcome { cluster: key.cluster, namespace: key.namespace.clone(), release, result }
     }
 
     /// Waits in line and then does the work. The time limit only begins then (case 346).
     async fn in_turn(
         &self,
-        key: &Key,
+        key: &ChartKey,
         stop: &CancellationToken,
-        kind: Work,
-        work: impl AsyncFnOnce(&Task<'_>) -> Result<Done, Failed>,
-    ) -> Result<Done, Failed> {
+        kind: ChartWorkMode,
+        work: impl AsyncFnOnce(&ChartTask<'_>) -> Result<ChartResult, Failed>,
+    ) -> Result<ChartResult, Failed> {
         key.check()?;
-        let Site { cluster, .. } = &self.sites[key.cluster];
+        let ClusterHandle { cluster, .. } = &self.sites[key.cluster];
         let asked = Instant::now();
         let budget = self.plan.options.step_timeout.unwrap_or(BUDGET);
         let turn = async {
             let alone = match kind {
-                Work::Look => None,
-                Work::Change => Some(self.alone(key, cluster, asked + budget).await?),
+                ChartWorkMode::Look => None,
+                ChartWorkMode::Change => Some(self.alone(key, cluster, asked + budget).await?),
             };
             let place = self.places.take(key.cluster).await;
             // After the wait, during which a credential may expire.
-            let kubeconfig =
-                cluster.cluster_config().kubeconfig(crate::kubernetes::client::access::Reader::Helm).await.map_err(
-                    |why| {
-                        Failure::new(Reason::ChartFailed, format!("helm cannot access cluster {}: {why}", cluster.name))
-                    },
-                )?;
+            let kubeconfig = cluster
+                .cluster_config()
+                .kubeconfig(crate::kubernetes::client::access::KubeconfigRecipient::Helm)
+                .await
+                .map_err(|why| {
+                    Failure::new(Reason::ChartFailed, format!("helm cannot access cluster {}: {why}", cluster.name))
+                })?;
             Ok(((alone, place), kubeconfig))
         };
         let stopped = || {
@@ -365,7 +369,7 @@ impl Charts {
         }
         let waited = asked.elapsed();
         let bounds = Bounds { deadline: Instant::now() + budget, stop };
-        let task = Task { key, cluster, kubeconfig: &kubeconfig, bounds, values: None, recorded: None };
+        let task = ChartTask { key, cluster, kubeconfig: &kubeconfig, bounds, values: None, recorded: None };
         work(&task).await.map_err(|mut failed| {
             if waited >= LONG_WAIT {
                 failed.failure.message.push_str(&format!("; it had waited in line for {waited:.1?}"));
@@ -375,7 +379,7 @@ impl Charts {
     }
 
     /// Fetches and checks the chart, once per run.
-    async fn fetch(&self, key: &Key, bounds: Bounds<'_>) -> Result<Arc<Fetched>, Failed> {
+    async fn fetch(&self, key: &ChartKey, bounds: Bounds<'_>) -> Result<Arc<Fetched>, Failed> {
         let cell = once(&self.fetched, &(key.url.clone(), key.version.clone()));
         let fetched = cell.get_or_init(|| async { fetch::fetch(&self.helm, key, bounds).await.map(Arc::new) });
         Ok(fetched.await.clone()?)
@@ -383,7 +387,7 @@ impl Charts {
 }
 
 /// Returns the span for the work on a chart on a cluster, below that of the step that asked first.
-fn span(key: &Key, cluster: &Cluster) -> Span {
+fn span(key: &ChartKey, cluster: &Cluster) -> Span {
     tracing::info_span!(
         "chart",
         { common::OTEL_NAME } = format_args!("chart {} on {}", key.identity().name, cluster.name),
@@ -399,18 +403,18 @@ fn span(key: &Key, cluster: &Cluster) -> Span {
 }
 
 /// Returns the charts that a unit needs, one for each cluster that it acts on.
-fn keys(plan: &Plan, ix: StepIx, target: Target) -> Vec<Key> {
+fn keys(plan: &Plan, ix: StepIx, target: Target) -> Vec<ChartKey> {
     let step = &plan.steps[ix];
     let Some(v1::Chart { url, version, namespace, .. }) = &step.chart else { return Vec::new() };
     let key = |&cluster| {
         let of_component = step.object_on(cluster).map(|object| plan.namespace_of(object));
         let namespace =
             if namespace.is_empty() { of_component.unwrap_or(&plan.options.default_namespace) } else { namespace };
-        Key { cluster, url: url.clone(), version: version.clone(), namespace: namespace.to_owned() }
+        ChartKey { cluster, url: url.clone(), version: version.clone(), namespace: namespace.to_owned() }
     };
     plan.clusters_of(ix, &target).iter().map(key).collect()
 }
 
-fn once<K: Clone + Ord, V>(map: &Once<K, V>, key: &K) -> Arc<OnceCell<V>> {
+fn once<K: Clone + Ord, V>(map: &OnceMap<K, V>, key: &K) -> Arc<OnceCell<V>> {
     map.lock().expect("nothing panics while it holds the lock").entry(key.clone()).or_default().clone()
 }

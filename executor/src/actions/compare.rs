@@ -11,25 +11,25 @@ use switchyard_proto::v1::{self, Evidence, Standing};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Actions, Attempt, Done, Needs, Observed, Order, Progress, Search,
+    Actions, AttemptRequest, AttemptResult, LeftOverResults, Needs, Observed, ProgressReporter, UnitSuccess,
     apply::{
-        conflict::{self, Shared},
+        conflict::{self, SharedObject},
         foreign,
-        hold::{self, Left},
+        hold::{self, UntouchedObject},
     },
     context::Context,
     diff::{self, describe_owner},
-    direct::Direct,
-    dry_run::{request, schema::Schemas, try_object},
-    inventory::{Seen, Signs},
-    prune::Prune,
-    task::{Task, done, unchanged},
+    direct::DirectActions,
+    dry_run::{request, schema::CrdSchemas, try_object},
+    inventory::{InventoryObject, Signs},
+    prune::Pruner,
+    task::{ObjectTask, done, unchanged},
     wait,
 };
 use crate::{
     kubernetes::client::discovery::Absence,
     plan::{
-        self, Adapter, Work,
+        self, AdapterWork, Work,
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
@@ -40,7 +40,7 @@ use crate::{
             classify::{self, Verdict},
             failure::{Failure, Reason, capped},
         },
-        write::{self, Resolution, Treatment},
+        write::{self, Resolution, WriteTreatment},
     },
     wire::Metadata,
 };
@@ -53,8 +53,8 @@ const REFUSED: &str = "compared field by field, because the API server refuses t
 
 /// Compares the direct steps of one plan, and the objects of adapter steps.
 pub(crate) struct Compare {
-    direct: Direct,
-    schemas: Schemas,
+    direct: DirectActions,
+    schemas: CrdSchemas,
 }
 
 /// Differences between an object and the plan.
@@ -71,35 +71,35 @@ impl Actions for Compare {
         Needs::new()
     }
 
-    async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
+    async fn attempt(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         let Target::Cluster(at) = order.target else { unreachable!("steps are compared on clusters") };
         match self.direct.cx.work(&order) {
-            Work::Direct(object) | Work::Adapter(Adapter { object: Some(object), .. }) => {
+            Work::Direct(object) | Work::Adapter(AdapterWork { object: Some(object), .. }) => {
                 self.object(object, at, &order).await
             }
             Work::Hook(hook) => Box::pin(self.direct.hooks_on(at).step(hook, &order)).await,
-            Work::Adapter(Adapter { object: None, .. }) => {
+            Work::Adapter(AdapterWork { object: None, .. }) => {
                 let text = "cannot be compared: the component is not a Kubernetes object, and only its adapter knows its state";
                 unknown(Failure::new(Reason::KindUnknown, text))
             }
         }
     }
 
-    async fn clear_up(self: Arc<Self>, _: Progress) -> Needs {
+    async fn clear_up(self: Arc<Self>, _: ProgressReporter) -> Needs {
         Needs::new()
     }
 
-    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> Search {
-        Prune::new(&self.direct, &stop).after_steps(verdict).await
+    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> LeftOverResults {
+        Pruner::new(&self.direct, &stop).after_steps(verdict).await
     }
 }
 
 impl Compare {
-    pub(crate) fn new(direct: Direct) -> Self {
-        Self { direct, schemas: Schemas::default() }
+    pub(crate) fn new(direct: DirectActions) -> Self {
+        Self { direct, schemas: CrdSchemas::default() }
     }
 
-    async fn object(&self, object: &plan::Direct, at: ClusterIx, order: &Order) -> Attempt {
+    async fn object(&self, object: &plan::DirectObject, at: ClusterIx, order: &AttemptRequest) -> AttemptResult {
         let cx = &self.direct.cx;
         let mut attempt = self.compared(object, at, order).await;
         let Some(observed) = attempt.observed.as_mut().filter(|_| !cx.is_of_an_adapter(order)) else { return attempt };
@@ -125,18 +125,21 @@ impl Compare {
         attempt
     }
 
-    async fn compared(&self, object: &plan::Direct, at: ClusterIx, order: &Order) -> Attempt {
+    async fn compared(&self, object: &plan::DirectObject, at: ClusterIx, order: &AttemptRequest) -> AttemptResult {
         let cx = &self.direct.cx;
         let head = &object.head;
         let attempt =
-            Box::pin(self.direct.attempt((object, at), order, async |task: Task<'_>| compare(task).await)).await;
-        self.direct.predict((order.step, at), attempt.observed.as_ref().is_some_and(|it| would_fail(cx, head, it)));
+            Box::pin(self.direct.attempt((object, at), order, async |task: ObjectTask<'_>| compare(task).await)).await;
+        self.direct.predict(
+            (order.step, at),
+            attempt.observed.as_ref().is_some_and(|observed| would_fail(cx, head, observed)),
+        );
         let (Err(verdict), None) = (&attempt.result, &attempt.observed) else { return attempt };
         let failure = verdict.failure().clone();
         // An object of a kind that no version serves does not exist.
         if failure.reason == Reason::KindUnknown
             && let Ok(Absence::Proven) =
-                cx.cluster(at).absence(&head.api_version, &head.kind, order.answer_deadline).await
+                cx.cluster(at).absence(&head.api_version, &head.kind, order.response_deadline).await
         {
             let record = cx.cluster(at).record.get();
             if let Some(is_as_planned) = record.and_then(|record| record.acknowledged.is_as_planned(cx.work(order))) {
@@ -150,17 +153,17 @@ impl Compare {
         if matches!(verdict, Verdict::Again { .. }) {
             attempt
         } else {
-            Attempt { warnings: attempt.warnings, ..unknown(failure) }
+            AttemptResult { warnings: attempt.warnings, ..unknown(failure) }
         }
     }
 }
 
 /// Reports whether deploying an object in this state would fail, so that nothing would be pruned.
-fn would_fail(cx: &Context, head: &plan::Head, Observed { standing, diff, would_fail, .. }: &Observed) -> bool {
+fn would_fail(cx: &Context, head: &plan::ManifestHead, Observed { standing, diff, would_fail, .. }: &Observed) -> bool {
     match standing {
         // One that could be shared would be as planned.
         Standing::OfAnotherDesign => {
-            write::treatment(Owner::Design(""), cx.plan.options.existing, head) != Treatment::TakeOver("")
+            write::treatment(Owner::Design(""), cx.plan.options.existing, head) != WriteTreatment::TakeOver("")
         }
         Standing::BeingDeleted => true,
         _ => would_fail.is_some() || conflict(cx, head, diff).is_some(),
@@ -168,12 +171,13 @@ fn would_fail(cx: &Context, head: &plan::Head, Observed { standing, diff, would_
 }
 
 /// Returns the failure of an apply that changes a field of another manager and may not take it over.
-fn conflict(cx: &Context, head: &plan::Head, diff: &[FieldDiff]) -> Option<Failure> {
+fn conflict(cx: &Context, head: &plan::ManifestHead, diff: &[FieldDiff]) -> Option<Failure> {
     let options = &cx.plan.options;
     let changed = diff.iter().filter(|field| !field.before.text.is_empty() && !field.after.text.is_empty());
     let mut managers = changed.filter_map(|field| Some(&field.changed_by.as_ref()?.manager));
     let manager = managers.find(|manager| !is_of_a_design(manager) && !cx.taken(head).has(manager))?;
-    let conflict = write::Conflict { with_others: true, may_force: options.force_conflicts, ..Default::default() };
+    let conflict =
+        write::ApplyConflictFacts { with_others: true, may_force: options.force_conflicts, ..Default::default() };
     let text = format!("it conflicts with the field manager {manager}; {}", classify::RESOLVE_CONFLICT);
     (write::resolve(conflict, options.existing, head) != Resolution::Force)
         .then(|| Failure::new(Reason::Conflict, capped(&text)))
@@ -188,15 +192,15 @@ fn lacks_rights(Failure { reason, message, .. }: &Failure) -> bool {
 
 /// Compares the object. This asks what a deployment asks, in the same order: whether the object is proven to be as planned,
 /// whether it is held back, whether it is another design's, and what the apply would change.
-pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
+pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, Verdict> {
     let seen = task.listed().await;
     if let Some(seen) = seen.filter(|seen| seen.is_proven && !seen.signs.is_paused) {
         let warnings = wait::not_ready(&task, || seen.object()).await.into_iter().collect();
-        return Ok(Left { warnings, ..Left::listed(seen) }.into_attempt(&task));
+        return Ok(UntouchedObject { warnings, ..UntouchedObject::listed(seen) }.into_attempt(&task));
     }
     let cx = task.cx;
     let name = classify::name(&task.subject);
-    let live = match seen.and_then(Seen::object) {
+    let live = match seen.and_then(InventoryObject::object) {
         Some(listed) => Some(listed),
         None => task.read().await?,
     };
@@ -205,12 +209,12 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
     task.tracking = task.tracking.take().or_else(|| seen.and_then(|seen| seen.tracking.clone()));
     let task = &task;
     let metadata = serde_json::from_value::<Metadata>(live["metadata"].clone());
-    let metadata = metadata.map_err(|_| classify::unexpected_answer(&task.subject, "it is not an object"))?;
+    let metadata = metadata.map_err(|_| classify::unexpected_response(&task.subject, "it is not an object"))?;
     let differs = |standing, text: String, Differences { fields: diff, left_out: diff_left_out, warnings }| {
         let object = done(&task.subject, unchanged(metadata.clone()), Evidence::Read).object;
         let token = cx.token(task.object, Some(&live));
         let observed = Observed { token, standing, object, diff, diff_left_out, would_fail: None };
-        Ok(Attempt { warnings, ..not_as_planned(&text, observed) })
+        Ok(AttemptResult { warnings, ..not_as_planned(&text, observed) })
     };
     if metadata.deletion_timestamp.is_some() {
         return differs(Standing::BeingDeleted, format!("{name} is being deleted"), Differences::default());
@@ -233,12 +237,13 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
         && !task.is_protected()
     {
         if write::may_share(task.options().existing, &task.object.head)
-            && let Ok(Shared { applied, with, .. }) =
+            && let Ok(SharedObject { applied, with, .. }) =
                 conflict::share(task, other, Failure::new(Reason::OwnedByDesign, "")).await
         {
-            let attempt = Left { applied, ..Left::read(task, &live, Vec::new()) }.into_attempt(task);
-            return Ok(Attempt {
-                result: attempt.result.map(|done| Done { shared_with: Some(with), ..done }),
+            let attempt =
+                UntouchedObject { applied, ..UntouchedObject::read(task, &live, Vec::new()) }.into_attempt(task);
+            return Ok(AttemptResult {
+                result: attempt.result.map(|done| UnitSuccess { shared_with: Some(with), ..done }),
                 ..attempt
             });
         }
@@ -251,7 +256,7 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
     let mut differences = differences(task, &live).await?;
     if differences.fields.is_empty() {
         differences.warnings.extend(wait::not_ready(task, || Some(live.clone())).await);
-        return Ok(Left::read(task, &live, differences.warnings).into_attempt(task));
+        return Ok(UntouchedObject::read(task, &live, differences.warnings).into_attempt(task));
     }
     for field in &mut differences.fields {
         field.changed_by = owners::owner(&live, &field.path_before).map(Box::new);
@@ -260,7 +265,7 @@ pub(super) async fn compare(mut task: Task<'_>) -> Result<Attempt, Verdict> {
 }
 
 /// Has the API server compute what applying the object would change, conflicts included.
-async fn differences(task: &Task<'_>, live: &Value) -> Result<Differences, Verdict> {
+async fn differences(task: &ObjectTask<'_>, live: &Value) -> Result<Differences, Verdict> {
     task.read_former_secrets().await;
     let by_field = |warnings| {
         let (fields, left_out) = diff::by_field(task, live);
@@ -288,12 +293,12 @@ async fn differences(task: &Task<'_>, live: &Value) -> Result<Differences, Verdi
     }
 }
 
-fn absent(cx: &Context, object: &plan::Direct, text: &str) -> Attempt {
+fn absent(cx: &Context, object: &plan::DirectObject, text: &str) -> AttemptResult {
     not_as_planned(text, Observed { token: cx.token(object, None), standing: Standing::Absent, ..Observed::default() })
 }
 
 /// Returns the result for a component that only its adapter knows, by what that has last acknowledged.
-fn acknowledged(cx: &Context, object: &plan::Direct, is_as_planned: bool) -> Attempt {
+fn acknowledged(cx: &Context, object: &plan::DirectObject, is_as_planned: bool) -> AttemptResult {
     let token = cx.token(object, None);
     if !is_as_planned {
         let text = "it differs from what its adapter has last acknowledged; the cluster does not serve its kind";
@@ -301,18 +306,18 @@ fn acknowledged(cx: &Context, object: &plan::Direct, is_as_planned: bool) -> Att
     }
     let observed = Observed { token, standing: Standing::AsAsked, ..Observed::default() };
     let warning = "compared with what its adapter has last acknowledged, because the cluster does not serve its kind";
-    let attempt = Attempt::new(Ok(Done::new(v1::Change::Unchanged, None)), 0, vec![warning.into()]);
-    Attempt { observed: Some(Box::new(observed)), ..attempt }
+    let attempt = AttemptResult::new(Ok(UnitSuccess::new(v1::Change::Unchanged, None)), 0, vec![warning.into()]);
+    AttemptResult { observed: Some(Box::new(observed)), ..attempt }
 }
 
-fn not_as_planned(text: &str, observed: Observed) -> Attempt {
+fn not_as_planned(text: &str, observed: Observed) -> AttemptResult {
     let verdict = Verdict::Refused(Failure::new(Reason::NotAsAsked, capped(text)));
-    Attempt { observed: Some(Box::new(observed)), ..Attempt::ended(verdict) }
+    AttemptResult { observed: Some(Box::new(observed)), ..AttemptResult::ended(verdict) }
 }
 
-fn unknown(failure: Failure) -> Attempt {
+fn unknown(failure: Failure) -> AttemptResult {
     let observed = Observed { standing: Standing::Unknown, ..Observed::default() };
-    Attempt { observed: Some(Box::new(observed)), ..Attempt::ended(Verdict::Unknown(failure)) }
+    AttemptResult { observed: Some(Box::new(observed)), ..AttemptResult::ended(Verdict::Unknown(failure)) }
 }
 
 /// Describes the first differences, such as `spec.replicas is 5, planned: 3`, each with who wrote it.

@@ -11,21 +11,21 @@ use std::{
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{Order, Site, manifests::Manifests, sightings::Sightings};
+use super::{AttemptRequest, ClusterHandle, manifests::Manifests, ready_observations::ReadyObservations};
 use crate::{
     kubernetes::objects::{Cluster, contents::DefaultObjects},
     mask::{OfDesign, Secrets},
     plan::{
         self, Plan, Work,
-        outcome::{Patience, Standing},
+        outcome::{PredecessorState, RetryPolicy},
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
-        deletion::{Judge, Kept, State},
+        deletion::{DeletionJudge, DeletionState, KeepDecision},
         diff::observed,
-        fields::{self, Policy, ignore, others::Taken},
+        fields::{self, Policy, ignore, others::TakeoverManagers},
         ownership,
-        readiness::output::Shown,
+        readiness::output::OutputByteCount,
         responses::{
             classify::{self, Provided, Provider, ProviderState, Referred, Subject, Verdict},
             failure::{Failure, Reason},
@@ -37,7 +37,7 @@ use crate::{
 /// The facts of one run.
 pub(crate) struct Context {
     pub(super) plan: Arc<Plan>,
-    pub(super) sites: Arc<Clusters<Site>>,
+    pub(super) sites: Arc<Clusters<ClusterHandle>>,
     /// The design's field manager.
     pub(super) manager: String,
     pub(super) secrets: Arc<OfDesign>,
@@ -45,34 +45,34 @@ pub(crate) struct Context {
     pub(super) default_objects: Arc<DefaultObjects>,
     pub(super) manifests: Manifests,
     /// What decisions about deletions are based on.
-    pub(super) state: Arc<State>,
+    pub(super) state: Arc<DeletionState>,
     /// The record of the run's earlier owners.
     pub(super) earlier: Arc<ResumeState>,
     pub(super) recorder: Recorder,
     /// When each object was changed, in a run that waits for readiness; `None` for one that was as planned.
     pub(super) changed: Mutex<HashMap<(StepIx, ClusterIx), Option<Instant>>>,
-    pub(super) sightings: Sightings,
+    pub(super) ready_observations: ReadyObservations,
     /// The output of hooks and Jobs.
-    pub(super) shown: Shown,
+    pub(super) shown: OutputByteCount,
     pub(super) has_run_hooks: Clusters<AtomicBool>,
 }
 
 impl Context {
     pub(crate) fn new(
         plan: Arc<Plan>,
-        sites: Arc<Clusters<Site>>,
+        sites: Arc<Clusters<ClusterHandle>>,
         secrets: Arc<OfDesign>,
         default_objects: Arc<DefaultObjects>,
     ) -> Self {
         Self {
             manager: ownership::manager(&plan.design.id),
             manifests: Manifests::new(plan.clone()),
-            state: Arc::new(State::new(plan.clone())),
+            state: Arc::new(DeletionState::new(plan.clone())),
             earlier: Arc::default(),
             recorder: Recorder::default(),
             changed: Mutex::default(),
-            sightings: Sightings::default(),
-            shown: Shown::default(),
+            ready_observations: ReadyObservations::default(),
+            shown: OutputByteCount::default(),
             has_run_hooks: plan.clusters.iter().map(|_| AtomicBool::new(false)).collect(),
             plan,
             sites,
@@ -86,7 +86,7 @@ impl Context {
     }
 
     /// Returns the variant that an order is about; the first if an adapter gets the order for all.
-    pub(super) fn work(&self, order: &Order) -> &Work {
+    pub(super) fn work(&self, order: &AttemptRequest) -> &Work {
         let step = &self.plan.steps[order.step];
         order.target.cluster().and_then(|at| step.work_on(at)).unwrap_or(step.first())
     }
@@ -97,7 +97,7 @@ impl Context {
     }
 
     /// Returns the identity of an object as the design declares it.
-    pub(super) fn subject<'a>(&'a self, object: &'a plan::Direct, cluster: &'a Cluster) -> Subject<'a> {
+    pub(super) fn subject<'a>(&'a self, object: &'a plan::DirectObject, cluster: &'a Cluster) -> Subject<'a> {
         Subject {
             cluster: &cluster.name,
             api_version: &object.head.api_version,
@@ -109,12 +109,12 @@ impl Context {
         }
     }
 
-    pub(super) fn judge(&self, at: ClusterIx, step: Option<StepIx>) -> Judge<'_> {
-        Judge { state: &self.state, at, step }
+    pub(super) fn judge(&self, at: ClusterIx, step: Option<StepIx>) -> DeletionJudge<'_> {
+        DeletionJudge { state: &self.state, at, step }
     }
 
     /// Names the deployment for which an object is kept. The decision knows only the id of its design.
-    pub(super) async fn name_other(&self, at: ClusterIx, kept: &mut Kept, namespace: &str) {
+    pub(super) async fn name_other(&self, at: ClusterIx, kept: &mut KeepDecision, namespace: &str) {
         if let Some(design) = &kept.shared_with {
             let named = self.cluster(at).describe(design, namespace).await;
             kept.message = kept.message.replacen(&format!("design {design}"), &named, 1);
@@ -122,20 +122,20 @@ impl Context {
     }
 
     /// Returns the field managers whose fields the run takes over in an object.
-    pub(super) fn taken(&self, object: &plan::Head) -> Taken<'_> {
+    pub(super) fn taken(&self, object: &plan::ManifestHead) -> TakeoverManagers<'_> {
         // Helm does not upgrade the `crds` folder, so its users do that with kubectl.
-        let has_kubectl = object.is_definition() && self.plan.sources.replace_a_release();
-        Taken { has_kubectl, ..Taken::by(&self.plan.options) }
+        let has_kubectl = object.is_crd() && self.plan.sources.replace_a_release();
+        TakeoverManagers { has_kubectl, ..TakeoverManagers::by(&self.plan.options) }
     }
 
     /// Reports whether an adapter carries out the step, so that this is a dry run or a comparison of its object. Unlike a PATCH,
     /// an adapter writes the whole object whoever owns its fields, and may create the namespace and the kind.
-    pub(super) fn is_of_an_adapter(&self, order: &Order) -> bool {
+    pub(super) fn is_of_an_adapter(&self, order: &AttemptRequest) -> bool {
         matches!(self.plan.steps[order.step].first(), Work::Adapter(_))
     }
 
     /// Returns the token for the state of an object, with which a caller can demand that a later run finds it the same.
-    pub(super) fn token(&self, object: &plan::Direct, found: Option<&Value>) -> String {
+    pub(super) fn token(&self, object: &plan::DirectObject, found: Option<&Value>) -> String {
         let mut declared: Value = serde_json::from_slice(&object.manifest).unwrap_or_default();
         let secrets = |found: &Value| Secrets::as_planned(&object.manifest, found, &self.secrets);
         let Some(found) = found else { return observed::token(&declared, None, &self.manager, secrets) };
@@ -156,7 +156,7 @@ impl Context {
     }
 
     /// Reports whether a write has failed because a webhook does not answer yet that this run deploys.
-    fn awaits_own_webhook(&self, failure: &Failure, object: &plan::Direct) -> bool {
+    fn awaits_own_webhook(&self, failure: &Failure, object: &plan::DirectObject) -> bool {
         !self.plan.dry_run
             && match failure.reason {
                 Reason::ConversionUnavailable if object.kind_by.is_some() => true,
@@ -172,13 +172,13 @@ impl Context {
         &self,
         verdict: Verdict,
         subject: &Subject<'_>,
-        object: &plan::Direct,
-        order: &Order,
+        object: &plan::DirectObject,
+        order: &AttemptRequest,
     ) -> Verdict {
         let verdict = match verdict {
             Verdict::Again { failure, after, lost, .. } if self.awaits_own_webhook(&failure, object) => {
-                let patience = Patience { budget: self.plan.time_on_cluster(), tries: u32::MAX };
-                Verdict::Again { failure, after, patience, lost }
+                let retry_policy = RetryPolicy { budget: self.plan.time_on_cluster(), tries: u32::MAX };
+                Verdict::Again { failure, after, retry_policy, lost }
             }
             verdict => verdict,
         };
@@ -186,9 +186,9 @@ impl Context {
             component: self.plan.steps[step].component.name.as_str(),
             // In a comparison, a step also fails if its object is only yet to be created.
             state: match order.without.iter().find(|(without, _)| *without == step && !self.plan.compares) {
-                None | Some((_, Standing::Sound)) => ProviderState::Sound,
-                Some((_, Standing::Failed)) => ProviderState::Failed,
-                Some((_, Standing::Missing)) => ProviderState::Missing,
+                None | Some((_, PredecessorState::Sound)) => ProviderState::Sound,
+                Some((_, PredecessorState::Failed)) => ProviderState::Failed,
+                Some((_, PredecessorState::Missing)) => ProviderState::Missing,
             },
         };
         let reference = |used: &plan::Reference| {
@@ -211,7 +211,7 @@ impl Context {
             creates_namespaces: self.plan.options.create_namespaces
                 || at.is_some_and(|at| sources.provide_namespace(at, subject.namespace)),
         };
-        let refine = if self.plan.dry_run { classify::in_light_of_rehearsal } else { classify::in_light_of };
+        let refine = if self.plan.dry_run { classify::in_light_of_dry_run } else { classify::in_light_of };
         refine(provided, verdict, subject)
     }
 }

@@ -8,11 +8,11 @@ use std::{
 use switchyard_proto::v1::{Evidence, KeepReason};
 
 use super::{
-    Attempt, Done,
-    task::{Task, after_lost_response, done},
+    AttemptResult, UnitSuccess,
+    task::{ObjectTask, after_lost_response, done},
 };
 use crate::{
-    kubernetes::objects::{apply::Applied, look_back, remove},
+    kubernetes::objects::{apply::AppliedObject, look_back, remove},
     plan::target::{ClusterIx, StepIx},
     policy::{
         responses::classify::{self, Verdict},
@@ -25,12 +25,12 @@ type FirstSeen = Arc<OnceLock<String>>;
 
 /// The deletions of an undeploy.
 #[derive(Default)]
-pub(super) struct Deletions(Mutex<HashMap<(StepIx, ClusterIx), FirstSeen>>);
+pub(super) struct UndeployDeletions(Mutex<HashMap<(StepIx, ClusterIx), FirstSeen>>);
 
-impl Deletions {
+impl UndeployDeletions {
     /// Deletes the object, and waits for the proof that it is gone.
-    pub(super) async fn delete(&self, task: &Task<'_>) -> Attempt {
-        let Task { cluster, subject, order, .. } = task;
+    pub(super) async fn delete(&self, task: &ObjectTask<'_>) -> AttemptResult {
+        let ObjectTask { cluster, subject, order, .. } = task;
         let first_seen =
             self.0.lock().expect("nothing panics while it holds the lock").entry(task.unit()).or_default().clone();
         if let Some(uid) = uid_before(&task.cx.earlier, task.unit()) {
@@ -38,18 +38,19 @@ impl Deletions {
         }
         // Later attempts read the object, since an earlier one may have changed it.
         let listed = task.inventory.seen_before(task.unit()).filter(|_| order.attempt == 1);
-        let listed = listed.and_then(|seen| seen.labelled.as_ref()).map(|it| &it.metadata);
-        let listed = listed.filter(|it| first_seen.get().is_none_or(|uid| *uid == it.uid));
+        let listed = listed.and_then(|seen| seen.labelled.as_ref()).map(|labelled| &labelled.metadata);
+        let listed = listed.filter(|metadata| first_seen.get().is_none_or(|uid| *uid == metadata.uid));
         let removal = task.removal(&first_seen);
         let accepted = || order.progress.written();
-        let outcome = remove::remove(cluster, &removal, listed, order.answer_deadline, order.deadline, accepted).await;
+        let outcome =
+            remove::remove(cluster, &removal, listed, order.response_deadline, order.deadline, accepted).await;
         match outcome.result {
             Err(Verdict::Refused(failure)) if order.lost_since.is_some() => {
                 let seen = look_back::removed(cluster, subject, &task.resource).await;
                 let result = after_lost_response(seen, failure).map(|applied| {
-                    done(subject, Applied { namespace: subject.namespace.to_owned(), ..applied }, Evidence::Read)
+                    done(subject, AppliedObject { namespace: subject.namespace.to_owned(), ..applied }, Evidence::Read)
                 });
-                Attempt::new(result, outcome.sent, outcome.warnings)
+                AttemptResult::new(result, outcome.sent, outcome.warnings)
             }
             _ => into_attempt(task, outcome),
         }
@@ -57,9 +58,9 @@ impl Deletions {
 }
 
 /// Deletes the object in a dry run.
-pub(super) async fn dry_run(task: &Task<'_>) -> Attempt {
+pub(super) async fn dry_run(task: &ObjectTask<'_>) -> AttemptResult {
     let first_seen = OnceLock::new();
-    into_attempt(task, remove::rehearse(task.cluster, &task.removal(&first_seen), task.order.answer_deadline).await)
+    into_attempt(task, remove::dry_run(task.cluster, &task.removal(&first_seen), task.order.response_deadline).await)
 }
 
 /// Returns the uid that a step's object had before an earlier owner of the run began to undeploy.
@@ -69,17 +70,18 @@ pub(super) fn uid_before(earlier: &ResumeState, (step, at): (StepIx, ClusterIx))
 
 /// Returns the result of a deletion. Its evidence is the response to the DELETE, or what was read or watched after it.
 pub(super) fn into_attempt(
-    task: &Task<'_>,
-    remove::Outcome { result, mut warnings, sent }: remove::Outcome,
-) -> Attempt {
-    let remove::Removed { change, uid, by_answer, kept } = match result {
+    task: &ObjectTask<'_>,
+    remove::RemovalOutcome { result, mut warnings, sent }: remove::RemovalOutcome,
+) -> AttemptResult {
+    let remove::Removed { change, uid, proven_by_response, kept } = match result {
         Ok(removed) => removed,
-        Err(verdict) => return Attempt::new(Err(verdict), sent, warnings),
+        Err(verdict) => return AttemptResult::new(Err(verdict), sent, warnings),
     };
-    let applied = Applied { change, namespace: task.subject.namespace.to_owned(), uid, ..Applied::default() };
-    let evidence = if by_answer { Evidence::Written } else { Evidence::Read };
+    let applied =
+        AppliedObject { change, namespace: task.subject.namespace.to_owned(), uid, ..AppliedObject::default() };
+    let evidence = if proven_by_response { Evidence::Written } else { Evidence::Read };
     let shared_with = kept.as_ref().and_then(|kept| kept.shared_with.clone());
-    let mut result = Ok(Done { shared_with, ..done(&task.subject, applied, evidence) });
+    let mut result = Ok(UnitSuccess { shared_with, ..done(&task.subject, applied, evidence) });
     if let Some(kept) = &kept {
         match kept.as_failure(&classify::name(&task.subject)) {
             Some(failure) => result = Err(Verdict::Refused(failure)),
@@ -89,5 +91,5 @@ pub(super) fn into_attempt(
             None => warnings.push(kept.about("it")),
         }
     }
-    Attempt { kept: kept.map(Box::new), ..Attempt::new(result, sent, warnings) }
+    AttemptResult { kept: kept.map(Box::new), ..AttemptResult::new(result, sent, warnings) }
 }

@@ -12,23 +12,23 @@ use std::{
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
 
-use self::{unit::Unit, writer::Writes};
+use self::{unit::DeployUnit, writer::Writes};
 use super::{
-    Attempt, Done,
+    AttemptResult, UnitSuccess,
     apply::{
-        self, Sent, Stop, conflict, foreign,
-        hold::{self, Left},
+        self, ApplyOutcome, NoRemedyReason, conflict, foreign,
+        hold::{self, UntouchedObject},
     },
     context::Context,
     diff,
     expected::Expectations,
     namespaces::Namespaces,
     rollback::Formers,
-    task::{Task, after_lost_response, done},
+    task::{ObjectTask, after_lost_response, done},
     wait,
 };
 use crate::{
-    kubernetes::objects::{Change, apply::Applied, look_back},
+    kubernetes::objects::{Change, apply::AppliedObject, look_back},
     plan::{
         Work,
         target::{ClusterIx, StepIx},
@@ -42,7 +42,7 @@ use crate::{
 
 /// What a deployment remembers of its writes.
 pub(super) struct Deploy {
-    units: Mutex<HashMap<(StepIx, ClusterIx), Arc<Unit>>>,
+    units: Mutex<HashMap<(StepIx, ClusterIx), Arc<DeployUnit>>>,
     namespaces: Namespaces,
     /// Objects as they were before the run, if it may have to revert them.
     pub(super) formers: Formers,
@@ -54,7 +54,11 @@ impl Deploy {
     }
 
     /// Makes one attempt at the object. An error means that nothing was written.
-    pub(super) async fn object(&self, mut task: Task<'_>, expected: &Expectations) -> Result<Attempt, Verdict> {
+    pub(super) async fn object(
+        &self,
+        mut task: ObjectTask<'_>,
+        expected: &Expectations,
+    ) -> Result<AttemptResult, Verdict> {
         if let Some(left) = hold::look(&mut task).await? {
             return Ok(leave(&task, *left).await);
         }
@@ -63,7 +67,7 @@ impl Deploy {
         }
         let as_planned = task.proven().filter(|_| self.is_proof_current(&task));
         if let Some(seen) = as_planned.filter(|seen| seen.tracking == Some(task.wanted_tracking())) {
-            return Ok(leave(&task, Left::listed(seen)).await);
+            return Ok(leave(&task, UntouchedObject::listed(seen)).await);
         }
         keep_design_version(&mut task).await;
         if task.options().report_diff {
@@ -98,12 +102,12 @@ impl Deploy {
 
     /// Reports whether what a list has proven of the object still holds: neither the step itself nor anything that it comes after
     /// may have changed the cluster since.
-    fn is_proof_current(&self, Task { cx, order, at, .. }: &Task<'_>) -> bool {
+    fn is_proof_current(&self, ObjectTask { cx, order, at, .. }: &ObjectTask<'_>) -> bool {
         let steps = &cx.plan.steps;
         let units = self.units.lock().expect("nothing panics while it holds the lock");
         let is_touched = |before: StepIx| {
             matches!(steps[before].first(), Work::Adapter(_))
-                || units.get(&(before, *at)).is_some_and(|it| it.is_touched())
+                || units.get(&(before, *at)).is_some_and(|unit| unit.is_touched())
         };
         let step = &steps[order.step];
         // A change of what an object merely uses does not change the object.
@@ -117,12 +121,14 @@ impl Deploy {
     }
 
     /// Applies the object, completes the records on it, and waits for it.
-    async fn write(&self, task: &Task<'_>, unit: &Arc<Unit>) -> Attempt {
+    async fn write(&self, task: &ObjectTask<'_>, unit: &Arc<DeployUnit>) -> AttemptResult {
         let mut writes = Writes::new(unit.clone());
-        let Sent { mut outcome, shared_with, has_conflicted } = match apply::apply(task, &mut writes).await {
+        let ApplyOutcome { mut outcome, shared_with, has_conflicted } = match apply::apply(task, &mut writes).await {
             Ok(sent) => sent,
-            Err(Stop::Paused(left)) => return leave(task, *left).await,
-            Err(Stop::NotMigrated(verdict)) => return Attempt::new(Err(*verdict), writes.sent, Vec::new()),
+            Err(NoRemedyReason::Paused(left)) => return leave(task, *left).await,
+            Err(NoRemedyReason::NotMigrated(verdict)) => {
+                return AttemptResult::new(Err(*verdict), writes.sent, Vec::new());
+            }
         };
         if shared_with.is_some() || outcome.result.is_ok() {
             self.formers.set_shared(task, shared_with.is_some());
@@ -145,22 +151,22 @@ impl Deploy {
                 }
                 let evidence = if shared_with.is_some() { Evidence::Read } else { Evidence::Written };
                 let done = wait::conclude(task, applied, evidence, shared_with.as_deref()).await;
-                done.map(|done| Done { recorded_use, altered, diff, diff_left_out, ..done })
+                done.map(|done| UnitSuccess { recorded_use, altered, diff, diff_left_out, ..done })
             }
             Err(verdict) => Box::pin(self.after_failure(task, verdict)).await,
         };
-        let result = result.map(|done| Done { shared_with, recreated, ..done });
+        let result = result.map(|done| UnitSuccess { shared_with, recreated, ..done });
         let changed = changed.filter(|change| *change != Change::Unchanged && result.is_err()).map(Into::into);
-        Attempt { took: writes.took, changed, ..Attempt::new(result, writes.sent, outcome.warnings) }
+        AttemptResult { took: writes.took, changed, ..AttemptResult::new(result, writes.sent, outcome.warnings) }
     }
 
     /// Returns what becomes of a failed apply. It is a success if an earlier attempt, whose response was lost, was carried out.
-    async fn after_failure(&self, task: &Task<'_>, verdict: Verdict) -> Result<Done, Verdict> {
+    async fn after_failure(&self, task: &ObjectTask<'_>, verdict: Verdict) -> Result<UnitSuccess, Verdict> {
         let verdict = match verdict {
             Verdict::Refused(missing)
                 if missing.reason == Reason::NamespaceNotFound && task.options().create_namespaces =>
             {
-                let deadline = task.order.answer_deadline;
+                let deadline = task.order.response_deadline;
                 return Err(self.namespaces.create(task.cx, task.at, &task.subject, deadline, missing).await);
             }
             verdict => task.refine(verdict),
@@ -176,13 +182,16 @@ impl Deploy {
 }
 
 /// Leaves the object as it is, and waits for it as for one that was written.
-async fn leave(task: &Task<'_>, Left { applied, evidence, warnings, .. }: Left) -> Attempt {
-    Attempt::new(wait::conclude(task, applied, evidence, None).await, 0, warnings)
+async fn leave(
+    task: &ObjectTask<'_>,
+    UntouchedObject { applied, evidence, warnings, .. }: UntouchedObject,
+) -> AttemptResult {
+    AttemptResult::new(wait::conclude(task, applied, evidence, None).await, 0, warnings)
 }
 
 /// Keeps the version of the design on an object that is written although it is as planned: it names the version that last changed
 /// the object.
-async fn keep_design_version(task: &mut Task<'_>) {
+async fn keep_design_version(task: &mut ObjectTask<'_>) {
     let Some(version) = task.seen.and_then(|seen| seen.design_version.as_deref()) else { return };
     if let Ok(mut manifest) = serde_json::from_slice::<Value>(&task.manifest().await)
         && !manifest["metadata"]["annotations"][DESIGN_VERSION].is_null()
@@ -193,7 +202,7 @@ async fn keep_design_version(task: &mut Task<'_>) {
 }
 
 /// Returns the fields that the API server has stored with other values, if the plan asks for them.
-fn altered(task: &Task<'_>, applied: &Applied, warnings: &mut Vec<String>) -> Vec<FieldDiff> {
+fn altered(task: &ObjectTask<'_>, applied: &AppliedObject, warnings: &mut Vec<String>) -> Vec<FieldDiff> {
     if !task.options().report_altered || applied.change == Change::Unchanged {
         return Vec::new();
     }

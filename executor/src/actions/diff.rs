@@ -3,11 +3,11 @@
 
 use serde_json::Value;
 
-use super::{inventory::Seen, task::Task};
+use super::{inventory::InventoryObject, task::ObjectTask};
 use crate::{
     kubernetes::objects::{
         Change,
-        apply::{Applied, whole_before},
+        apply::{AppliedObject, whole_before},
     },
     mask::Secrets,
     policy::{
@@ -26,7 +26,7 @@ const NAMED: usize = 5;
 
 /// Returns the declared fields that have another value, and the fields that the design has applied and no longer declares; then the
 /// number of those left out.
-pub(super) fn by_field(task: &Task<'_>, live: &Value) -> (Vec<FieldDiff>, u32) {
+pub(super) fn by_field(task: &ObjectTask<'_>, live: &Value) -> (Vec<FieldDiff>, u32) {
     let declared = task.declared_beside(live);
     let applied = revert::manifest(live, live, &task.cx.manager);
     let changed = all_differences(&declared, live);
@@ -35,27 +35,31 @@ pub(super) fn by_field(task: &Task<'_>, live: &Value) -> (Vec<FieldDiff>, u32) {
 }
 
 /// Returns the fields that a manager has applied and the design no longer declares.
-pub(super) fn dropped(task: &Task<'_>, live: &Value, manager: &str) -> Vec<FieldDiff> {
+pub(super) fn dropped(task: &ObjectTask<'_>, live: &Value, manager: &str) -> Vec<FieldDiff> {
     let declared = task.declared_beside(live);
     let applied = revert::manifest(live, live, manager);
     changes::show(no_longer(&applied, &declared).collect(), &task.secrets(live)).0
 }
 
-fn no_longer<'a>(applied: &'a Value, declared: &'a Value) -> impl Iterator<Item = changes::Change<'a>> {
-    let dropped = all_differences(applied, declared).into_iter().filter(|it| it.found.is_none());
-    dropped.map(|it| changes::Change::at(&it.path, Some(it.declared), None))
+fn no_longer<'a>(applied: &'a Value, declared: &'a Value) -> impl Iterator<Item = changes::FieldChange<'a>> {
+    let dropped = all_differences(applied, declared).into_iter().filter(|difference| difference.found.is_none());
+    dropped.map(|difference| changes::FieldChange::at(&difference.path, Some(difference.declared), None))
 }
 
 /// Returns the fields that a write has changed, if the plan asks for them, and the number of those left out.
-pub(super) async fn written(task: &Task<'_>, applied: &Applied, warnings: &mut Vec<String>) -> (Vec<FieldDiff>, u32) {
+pub(super) async fn written(
+    task: &ObjectTask<'_>,
+    applied: &AppliedObject,
+    warnings: &mut Vec<String>,
+) -> (Vec<FieldDiff>, u32) {
     if !task.options().report_diff || applied.change != Change::Configured {
         return (Vec::new(), 0);
     }
-    let before = match task.seen.and_then(Seen::object) {
+    let before = match task.seen.and_then(InventoryObject::object) {
         Some(listed) => Some(listed),
         None => {
             Box::pin(async {
-                whole_before(task.cluster, &task.patch(false).await, applied, task.order.answer_deadline).await
+                whole_before(task.cluster, &task.patch(false).await, applied, task.order.response_deadline).await
             })
             .await
         }
@@ -68,14 +72,14 @@ pub(super) async fn written(task: &Task<'_>, applied: &Applied, warnings: &mut V
     before["apiVersion"] = after["apiVersion"].clone();
     before["kind"] = after["kind"].clone();
     // Others, such as an autoscaler, may have written the object since it was listed.
-    let is_ours = |change: &changes::Change<'_>| {
+    let is_ours = |change: &changes::FieldChange<'_>| {
         change.after.is_none() || owners::owner(&after, &change.path).is_none_or(|by| by.manager == task.cx.manager)
     };
     changes::diff_of(Some(&before), &after, || task.cluster.secrets_around(task.declared()), is_ours)
 }
 
 /// Returns the declared fields that the API server accepted and stored with another value, and adds a warning that names them.
-pub(super) fn altered(task: &Task<'_>, after: &Value, warnings: &mut Vec<String>) -> Vec<FieldDiff> {
+pub(super) fn altered(task: &ObjectTask<'_>, after: &Value, warnings: &mut Vec<String>) -> Vec<FieldDiff> {
     let declared = task.declared_beside(after);
     let differences = all_differences(&declared, after);
     if differences.is_empty() {

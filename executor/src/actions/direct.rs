@@ -10,29 +10,29 @@ use tokio::{sync::OnceCell, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Attempt, Done, Observed, Order, Update,
+    AttemptRequest, AttemptResult, Observed, UnitSuccess, Update,
     apply::{crd, protected},
     context::Context,
     expected::{Changed, Expectations},
-    hook_state::Hooks,
+    hook_state::HookState,
     inventory::{
-        Inventory, Seen, deadline_of,
-        left_overs::{Dropped, LeftOvers},
+        Inventory, InventoryObject, deadline_of,
+        left_overs::{Dropped, LeftOverSearches},
     },
     last_look::LastLook,
     pods,
-    sightings::Sightings,
-    task::{Task, absent},
+    ready_observations::ReadyObservations,
+    task::{ObjectTask, absent},
     wait,
 };
 use crate::{
     kubernetes::{
         client::discovery::{self, Absence, Resource},
-        locks::Past,
+        locks::DesignHistory,
         objects::readiness,
     },
     plan::{
-        self, Expected, Work,
+        self, ExpectedTokens, Work,
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
@@ -43,25 +43,30 @@ use crate::{
 };
 
 /// What a run knows of its objects on its clusters.
-pub(crate) struct Direct {
+pub(crate) struct DirectActions {
     pub(super) cx: Context,
     pub(super) inventory: Inventory,
-    pub(super) left_overs: LeftOvers,
+    pub(super) left_overs: LeftOverSearches,
     pub(super) expected: Expectations,
-    pub(super) hooks: Hooks,
+    pub(super) hooks: HookState,
     /// Empty in a run that writes nothing.
     pub(super) run_id: String,
 }
 
-impl Direct {
+impl DirectActions {
     /// `past` is what the Lease on each cluster records of the design, and lists count against `budget`. A run that
     /// `has_expectations` goes on with [`Direct::hold_to`].
-    pub(crate) fn new(cx: Context, past: Clusters<Past>, budget: Budget, has_expectations: bool) -> Self {
+    pub(crate) fn new(
+        cx: Context,
+        design_history: Clusters<DesignHistory>,
+        budget: Budget,
+        has_expectations: bool,
+    ) -> Self {
         Self {
-            inventory: Inventory::new(&cx.plan, past, budget, has_expectations),
-            left_overs: LeftOvers::new(&cx.plan),
+            inventory: Inventory::new(&cx.plan, design_history, budget, has_expectations),
+            left_overs: LeftOverSearches::new(&cx.plan),
             expected: Expectations::default(),
-            hooks: Hooks::new(&cx.plan),
+            hooks: HookState::new(&cx.plan),
             run_id: String::new(),
             cx,
         }
@@ -72,7 +77,11 @@ impl Direct {
     /// # Errors
     ///
     /// Returns a message about the first object that cannot be read.
-    pub(crate) async fn hold_to(&mut self, expected: &Expected, deadline: Instant) -> Result<Vec<Changed>, String> {
+    pub(crate) async fn hold_to(
+        &mut self,
+        expected: &ExpectedTokens,
+        deadline: Instant,
+    ) -> Result<Vec<Changed>, String> {
         self.expected.check(&self.cx, &self.inventory, expected, deadline).await
     }
 
@@ -81,7 +90,7 @@ impl Direct {
         self.cx.state.resume(&earlier, recorder.clone());
         self.expected.resume(&earlier, &recorder);
         self.hooks.resume(&earlier);
-        self.cx.sightings = Sightings::recorded(&earlier);
+        self.cx.ready_observations = ReadyObservations::recorded(&earlier);
         self.cx.earlier = earlier;
         self.cx.recorder = recorder;
     }
@@ -99,19 +108,19 @@ impl Direct {
         updates: &mpsc::UnboundedSender<Update>,
     ) -> Option<StepIx> {
         let cx = &self.cx;
-        let waiting = &|relapse| drop(updates.send(Update::Recovering(relapse)));
+        let waiting = &|lost_readiness| drop(updates.send(Update::Recovering(lost_readiness)));
         let look = LastLook { cx, budget: &self.inventory.budget, at, stop, waiting };
-        let relapses = look.at_all(&cx.sightings.on(at, cx.state.is_rolling_back())).await;
-        let first = relapses.first().map(|relapse| relapse.step);
-        for relapse in relapses {
-            cx.sightings.reported((relapse.step, at));
-            updates.send(Update::NoLongerReady(relapse)).ok();
+        let readiness_losses = look.at_all(&cx.ready_observations.on(at, cx.state.is_rolling_back())).await;
+        let first = readiness_losses.first().map(|lost_readiness| lost_readiness.step);
+        for lost_readiness in readiness_losses {
+            cx.ready_observations.reported((lost_readiness.step, at));
+            updates.send(Update::NoLongerReady(lost_readiness)).ok();
         }
         first
     }
 
     /// Searches for left-overs and pods before a step removes its object, which one of them may need.
-    pub(super) async fn search_before(&self, at: ClusterIx, order: &Order) {
+    pub(super) async fn search_before(&self, at: ClusterIx, order: &AttemptRequest) {
         self.dropped(at, deadline_of(order)).await;
         Box::pin(pods::before_step(&self.cx, at, order)).await;
     }
@@ -123,9 +132,9 @@ impl Direct {
         let unchanged =
             inventory.seen_before((step, at)).filter(|seen| cx.plan.options.require_ready && seen.is_proven);
         let others_change = || wait::last_other_change(cx, inventory, (step, at), Instant::now()).is_some();
-        let has_stalled = |it| readiness::has_stalled(cx.cluster(at), &it, others_change);
+        let has_stalled = |live| readiness::has_stalled(cx.cluster(at), &live, others_change);
         let is_withheld =
-            cx.state.predict(step, at, fails || unchanged.and_then(Seen::object).is_some_and(has_stalled));
+            cx.state.predict(step, at, fails || unchanged.and_then(InventoryObject::object).is_some_and(has_stalled));
         if is_withheld && cx.plan.undeploys() {
             cx.state.not_removed(at, step, None);
         }
@@ -135,10 +144,10 @@ impl Direct {
     /// means that it has sent no write.
     pub(super) async fn attempt(
         &self,
-        (object, at): (&plan::Direct, ClusterIx),
-        order: &Order,
-        act: impl AsyncFnOnce(Task<'_>) -> Result<Attempt, Verdict>,
-    ) -> Attempt {
+        (object, at): (&plan::DirectObject, ClusterIx),
+        order: &AttemptRequest,
+        act: impl AsyncFnOnce(ObjectTask<'_>) -> Result<AttemptResult, Verdict>,
+    ) -> AttemptResult {
         let cx = &self.cx;
         if cx.plan.options.is_repair && object.expires() && matches!(cx.work(order), Work::Direct(_)) {
             return as_deployed(&cx.plan);
@@ -147,7 +156,8 @@ impl Direct {
         let mut subject = cx.subject(object, cluster);
         let other_version = OnceCell::new();
         // Cached discovery is enough if it has the kind. Otherwise the cluster is asked again.
-        let found = match cluster.find(subject.api_version, subject.kind, Instant::now(), order.answer_deadline).await {
+        let found = match cluster.find(subject.api_version, subject.kind, Instant::now(), order.response_deadline).await
+        {
             Ok(resource) => Ok(Some(resource)),
             Err(error) => Box::pin(self.without_resource(error, (object, at), order)).await.map(|served| {
                 let (version, resource) = served?;
@@ -158,8 +168,8 @@ impl Direct {
         subject.api_version = other_version.get().map_or(subject.api_version, String::as_str);
         let mut attempt = match found {
             Ok(Some(resource)) => self.act(self.task((object, at), order, subject, resource), act).await,
-            Ok(None) => Attempt::done(absent(&subject), 0),
-            Err(verdict) => Attempt::ended(verdict),
+            Ok(None) => AttemptResult::done(absent(&subject), 0),
+            Err(verdict) => AttemptResult::ended(verdict),
         };
         self.left_overs.note(cx, at, &attempt);
         if let Some(kept) = &mut attempt.kept {
@@ -168,7 +178,7 @@ impl Direct {
         match attempt.result {
             // An attempt that sent nothing proves nothing about an earlier one whose response was lost.
             Err(Verdict::Refused(failure)) if order.lost_since.is_some() && attempt.sent == 0 => {
-                Attempt { result: Err(classify::in_doubt(failure)), ..attempt }
+                AttemptResult { result: Err(classify::indeterminate(failure)), ..attempt }
             }
             _ => attempt,
         }
@@ -176,13 +186,13 @@ impl Direct {
 
     fn task<'a>(
         &'a self,
-        (object, at): (&'a plan::Direct, ClusterIx),
-        order: &'a Order,
+        (object, at): (&'a plan::DirectObject, ClusterIx),
+        order: &'a AttemptRequest,
         subject: Subject<'a>,
         resource: Resource,
-    ) -> Task<'a> {
+    ) -> ObjectTask<'a> {
         let cx = &self.cx;
-        Task {
+        ObjectTask {
             without_nulls: std::sync::Mutex::default(),
             cx,
             inventory: &self.inventory,
@@ -200,21 +210,25 @@ impl Direct {
         }
     }
 
-    async fn act(&self, mut task: Task<'_>, act: impl AsyncFnOnce(Task<'_>) -> Result<Attempt, Verdict>) -> Attempt {
+    async fn act(
+        &self,
+        mut task: ObjectTask<'_>,
+        act: impl AsyncFnOnce(ObjectTask<'_>) -> Result<AttemptResult, Verdict>,
+    ) -> AttemptResult {
         let plan = &self.cx.plan;
         let object = task.object;
         let omits_namespace = !task.resource.namespaced && plan.namespace_of(object) != plan.options.default_namespace;
         let applies = !plan.undeploys() && !task.is_of_an_adapter() && !self.cx.state.is_rolling_back();
         let prepared = match applies {
             true if task.is_protected() => {
-                Box::pin(protected::prepare(&mut task)).await.map_or(Ok(None), |it| Err(it.into()))
+                Box::pin(protected::prepare(&mut task)).await.map_or(Ok(None), |attempt| Err(attempt.into()))
             }
-            true if object.head.is_definition() => Box::pin(crd::before_apply(&task)).await,
+            true if object.head.is_crd() => Box::pin(crd::before_apply(&task)).await,
             _ => Ok(None),
         };
         let mut attempt = match prepared {
             Ok(warning) => {
-                let mut attempt = act(task).await.unwrap_or_else(Attempt::ended);
+                let mut attempt = act(task).await.unwrap_or_else(AttemptResult::ended);
                 attempt.warnings.extend(warning);
                 attempt
             }
@@ -231,12 +245,12 @@ impl Direct {
     async fn without_resource(
         &self,
         error: discovery::Error,
-        (object, at): (&plan::Direct, ClusterIx),
-        order: &Order,
+        (object, at): (&plan::DirectObject, ClusterIx),
+        order: &AttemptRequest,
     ) -> Result<Option<(String, Resource)>, Verdict> {
         let cx = &self.cx;
         let cluster = self.cx.cluster(at);
-        let deadline = order.answer_deadline;
+        let deadline = order.response_deadline;
         let subject = cx.subject(object, cluster);
         let unknown = match error {
             discovery::Error::NoVersion => return Err(classify::no_version(&subject)),
@@ -267,11 +281,11 @@ impl Direct {
 }
 
 /// Returns the result of a Job that a repair must not start again.
-fn as_deployed(plan: &plan::Plan) -> Attempt {
-    let attempt = Attempt::done(Done::new(v1::Change::Unchanged, None), 0);
+fn as_deployed(plan: &plan::Plan) -> AttemptResult {
+    let attempt = AttemptResult::done(UnitSuccess::new(v1::Change::Unchanged, None), 0);
     if !plan.compares {
         return attempt;
     }
     let observed = Observed { standing: v1::Standing::AsAsked, ..Observed::default() };
-    Attempt { observed: Some(Box::new(observed)), ..attempt }
+    AttemptResult { observed: Some(Box::new(observed)), ..attempt }
 }

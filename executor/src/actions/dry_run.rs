@@ -10,18 +10,18 @@ use switchyard_proto::v1;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use self::schema::Schemas;
+use self::schema::CrdSchemas;
 use super::{
-    Actions, Attempt, HookReport, Moment, Needs, Order, Progress, Search, chart::Charts, delete, direct::Direct,
-    handover::NotAllowed, ports, prune::Prune, task::Task,
+    Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs, ProgressReporter,
+    chart::ChartInstaller, delete, direct::DirectActions, handover::NotAllowed, ports, prune::Pruner, task::ObjectTask,
 };
 use crate::{
     plan::{
-        self, Adapter, Work,
+        self, AdapterWork, Work,
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
-        deletion::Kept,
+        deletion::KeepDecision,
         responses::{
             classify::Verdict,
             failure::{Failure, Reason},
@@ -34,25 +34,25 @@ const NOT_CALLED: &str = "adapters are not called in a dry run";
 
 /// Tries the steps of one plan.
 pub(crate) struct DryRun {
-    direct: Direct,
-    schemas: Schemas,
-    charts: Charts,
+    direct: DirectActions,
+    schemas: CrdSchemas,
+    charts: ChartInstaller,
     /// Adapters that a run would not be allowed to call.
     not_allowed: Vec<NotAllowed>,
 }
 
 impl DryRun {
-    pub(crate) fn new(direct: Direct, charts: Charts, not_allowed: Vec<NotAllowed>) -> Self {
-        Self { direct, schemas: Schemas::default(), charts, not_allowed }
+    pub(crate) fn new(direct: DirectActions, charts: ChartInstaller, not_allowed: Vec<NotAllowed>) -> Self {
+        Self { direct, schemas: CrdSchemas::default(), charts, not_allowed }
     }
 
     /// Tries the object that the adapter would be asked to create or remove.
-    async fn for_adapter(&self, adapter: &Adapter, at: ClusterIx, order: &Order) -> Attempt {
+    async fn for_adapter(&self, adapter: &AdapterWork, at: ClusterIx, order: &AttemptRequest) -> AttemptResult {
         let Some(object) = &adapter.object else {
             let text = format!(
                 "cannot be determined in a dry run: the component is not a Kubernetes object, and {NOT_CALLED}"
             );
-            return Attempt::ended(Verdict::Unknown(Failure::new(Reason::KindUnknown, text)));
+            return AttemptResult::ended(Verdict::Unknown(Failure::new(Reason::KindUnknown, text)));
         };
         let mut attempt = try_object(&self.direct, &self.schemas, (object, at), order).await;
         attempt.warnings.push(NOT_CALLED.into());
@@ -62,12 +62,12 @@ impl DryRun {
 
 /// Finds out what the run would do to an object on a cluster.
 pub(super) async fn try_object(
-    direct: &Direct,
-    schemas: &Schemas,
-    what: (&plan::Direct, ClusterIx),
-    order: &Order,
-) -> Attempt {
-    let act = async |task: Task<'_>| {
+    direct: &DirectActions,
+    schemas: &CrdSchemas,
+    what: (&plan::DirectObject, ClusterIx),
+    order: &AttemptRequest,
+) -> AttemptResult {
+    let act = async |task: ObjectTask<'_>| {
         if !direct.cx.plan.undeploys() {
             return object::deploy(task, schemas).await;
         }
@@ -97,7 +97,7 @@ impl Actions for DryRun {
         self.charts.prepare(step, target, &stop).await
     }
 
-    async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
+    async fn attempt(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         let Target::Cluster(at) = order.target else { unreachable!("a dry run has clusters as targets") };
         match self.direct.cx.work(&order) {
             Work::Direct(object) => try_object(&self.direct, &self.schemas, (object, at), &order).await,
@@ -110,13 +110,13 @@ impl Actions for DryRun {
                 let mut attempt = self.for_adapter(adapter, at, &order).await;
                 let address = crate::clients::adapter::address(&adapter.host, adapter.port.into());
                 let not_allowed = self.not_allowed.iter().find(|not_allowed| not_allowed.address == address);
-                attempt.warnings.extend(not_allowed.map(|it| format!("the run would be refused: {it}")));
+                attempt.warnings.extend(not_allowed.map(|refusal| format!("the run would be refused: {refusal}")));
                 attempt
             }
         }
     }
 
-    fn not_removed(&self, step: StepIx, target: Target, kept: Option<&Kept>) {
+    fn not_removed(&self, step: StepIx, target: Target, kept: Option<&KeepDecision>) {
         let state = &self.direct.cx.state;
         // What a dry run cannot determine may succeed.
         if let Some(at) = target.cluster().filter(|&at| state.would_not_succeed(step, at)) {
@@ -124,7 +124,7 @@ impl Actions for DryRun {
         }
     }
 
-    async fn clear_up(self: Arc<Self>, progress: Progress) -> Needs {
+    async fn clear_up(self: Arc<Self>, progress: ProgressReporter) -> Needs {
         self.charts.clear_up(&progress).await
     }
 
@@ -137,11 +137,11 @@ impl Actions for DryRun {
         self.direct.recorded_hooks(moment, stop, reports).await;
     }
 
-    async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> Search {
-        Prune::new(&self.direct, &stop).before_steps().await
+    async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> LeftOverResults {
+        Pruner::new(&self.direct, &stop).before_steps().await
     }
 
-    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> Search {
-        Prune::new(&self.direct, &stop).after_steps(verdict).await
+    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> LeftOverResults {
+        Pruner::new(&self.direct, &stop).after_steps(verdict).await
     }
 }

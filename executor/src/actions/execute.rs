@@ -8,8 +8,9 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Actions, Attempt, HookReport, Moment, Needs, Order, Progress, Reversal, Search, Update, adapter::ByAdapter,
-    chart::Charts, delete::Deletions, deploy::Deploy, direct::Direct, ports, prune::Prune, resumed, rights, task::Task,
+    Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs, ProgressReporter, Reversal,
+    Update, adapter::ByAdapter, chart::ChartInstaller, delete::UndeployDeletions, deploy::Deploy,
+    direct::DirectActions, ports, prune::Pruner, resumed, rights, task::ObjectTask,
 };
 use crate::{
     clients::adapter::Adapters,
@@ -19,7 +20,7 @@ use crate::{
         target::{ClusterIx, Clusters, StepIx, Target},
     },
     policy::{
-        deletion::Kept,
+        deletion::KeepDecision,
         responses::{
             classify::Verdict,
             failure::{Failure, Reason},
@@ -32,30 +33,30 @@ use crate::{
 /// An attempt's future is copied a few times on its way to where it runs. Rarely needed parts are boxed, here and in the functions
 /// that are called, so that the common case, one PATCH, stays small.
 pub(crate) struct Execute {
-    direct: Direct,
+    direct: DirectActions,
     deploy: Deploy,
-    deletions: Deletions,
+    deletions: UndeployDeletions,
     adapters: Arc<Adapters>,
-    charts: Charts,
+    charts: ChartInstaller,
     is_first_run: bool,
 }
 
 impl Execute {
     pub(crate) fn new(
-        mut direct: Direct,
+        mut direct: DirectActions,
         adapters: Arc<Adapters>,
         run_id: String,
-        charts: Charts,
+        charts: ChartInstaller,
         is_first_run: bool,
     ) -> Self {
         let deploy = Deploy::new(&direct.cx);
-        let deletions = Deletions::default();
+        let deletions = UndeployDeletions::default();
         direct.run_id = run_id;
         Self { direct, deploy, deletions, adapters, charts, is_first_run }
     }
 
     /// Returns the object of an order and its cluster, unless an adapter carries the order out.
-    fn object(&self, order: &Order) -> Option<(&plan::Direct, ClusterIx)> {
+    fn object(&self, order: &AttemptRequest) -> Option<(&plan::DirectObject, ClusterIx)> {
         match (self.direct.cx.work(order), order.target) {
             (Work::Direct(object), Target::Cluster(at)) => Some((object, at)),
             (Work::Adapter(_) | Work::Direct(_) | Work::Hook(_), _) => None,
@@ -63,20 +64,20 @@ impl Execute {
     }
 
     /// Does the same for a rollback. The error is why that leaves the object alone.
-    fn revertible(&self, order: &Order) -> Result<(&plan::Direct, ClusterIx), Failure> {
+    fn revertible(&self, order: &AttemptRequest) -> Result<(&plan::DirectObject, ClusterIx), Failure> {
         let text = "not rolled back: what an adapter has done cannot be reverted";
         let (object, at) = self.object(order).ok_or_else(|| Failure::new(Reason::Cancelled, text))?;
         self.direct.hooks.not_to_revert(at).map_or(Ok((object, at)), |failure| Err(failure.clone()))
     }
 
-    async fn directly(&self, what: (&plan::Direct, ClusterIx), order: &Order) -> Attempt {
+    async fn directly(&self, what: (&plan::DirectObject, ClusterIx), order: &AttemptRequest) -> AttemptResult {
         let Self { direct, deploy, .. } = self;
         if direct.hooks.clusters[what.1].has_steps
             && let Err(verdict) = Box::pin(direct.hooks_on(what.1).decision(order)).await
         {
-            return Attempt::ended(verdict);
+            return AttemptResult::ended(verdict);
         }
-        let act = async |task: Task<'_>| match direct.cx.plan.undeploys() {
+        let act = async |task: ObjectTask<'_>| match direct.cx.plan.undeploys() {
             true => Ok(Box::pin(self.delete(&task)).await),
             false => deploy.object(task, &direct.expected).await,
         };
@@ -84,18 +85,18 @@ impl Execute {
         if attempt.result.is_err() && !direct.cx.plan.undeploys() {
             attempt = Box::pin(ports::free(direct, what, order, attempt)).await;
         }
-        if direct.cx.earlier.in_doubt.contains(&(order.step, order.target)) {
+        if direct.cx.earlier.indeterminate.contains(&(order.step, order.target)) {
             Box::pin(resumed::correct(&direct.cx, &deploy.formers, what, order, &mut attempt)).await;
         }
         attempt
     }
 
-    async fn delete(&self, task: &Task<'_>) -> Attempt {
+    async fn delete(&self, task: &ObjectTask<'_>) -> AttemptResult {
         self.direct.search_before(task.at, task.order).await;
         self.deletions.delete(task).await
     }
 
-    async fn through_adapter(&self, order: &Order) -> Attempt {
+    async fn through_adapter(&self, order: &AttemptRequest) -> AttemptResult {
         let Self { direct, adapters, .. } = self;
         if direct.cx.plan.undeploys() {
             let clusters = direct.cx.plan.steps[order.step].clusters();
@@ -110,7 +111,7 @@ impl Actions for Execute {
         self.charts.prepare(step, target, &stop).await
     }
 
-    async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
+    async fn attempt(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         match (self.direct.cx.work(&order), order.target) {
             (Work::Direct(object), Target::Cluster(at)) => self.directly((object, at), &order).await,
             (Work::Adapter(_), _) => Box::pin(self.through_adapter(&order)).await,
@@ -121,17 +122,17 @@ impl Actions for Execute {
         }
     }
 
-    async fn roll_back(self: Arc<Self>, order: Order) -> Attempt {
+    async fn roll_back(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         match self.revertible(&order) {
             Ok(what) => Box::pin(self.deploy.formers.roll_back(&self.direct, what, &order)).await,
-            Err(failure) => Attempt::ended(Verdict::Refused(failure)),
+            Err(failure) => AttemptResult::ended(Verdict::Refused(failure)),
         }
     }
 
-    async fn check_rollback(self: Arc<Self>, order: Order) -> Attempt {
+    async fn check_rollback(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         match self.revertible(&order) {
             Ok(what) => Box::pin(self.deploy.formers.check(&self.direct, what, &order)).await,
-            Err(failure) => Attempt::ended(Verdict::Refused(failure)),
+            Err(failure) => AttemptResult::ended(Verdict::Refused(failure)),
         }
     }
 
@@ -140,7 +141,7 @@ impl Actions for Execute {
         let Some(object) = self.direct.cx.plan.steps[step].object_on(at) else { return Reversal::Last };
         if kind::is_admission(&object.head.api_version, &object.head.kind) {
             Reversal::First
-        } else if object.head.is_definition() || self.deploy.formers.was_absent((step, at)) {
+        } else if object.head.is_crd() || self.deploy.formers.was_absent((step, at)) {
             Reversal::Last
         } else {
             Reversal::Restore
@@ -156,7 +157,7 @@ impl Actions for Execute {
         rights::of_steps(cx, |(step, _)| cx.plan.undeploys() || self.has_created(*step)).await
     }
 
-    fn not_removed(&self, step: StepIx, target: Target, kept: Option<&Kept>) {
+    fn not_removed(&self, step: StepIx, target: Target, kept: Option<&KeepDecision>) {
         let cx = &self.direct.cx;
         for &at in cx.plan.clusters_of(step, &target) {
             if cx.plan.undeploys() || self.deploy.formers.was_absent((step, at)) {
@@ -165,8 +166,8 @@ impl Actions for Execute {
         }
     }
 
-    async fn await_restored(self: Arc<Self>, order: Order) -> Attempt {
-        let Some(what) = self.object(&order) else { return Attempt::nothing_to_revert() };
+    async fn await_restored(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
+        let Some(what) = self.object(&order) else { return AttemptResult::nothing_to_revert() };
         Box::pin(self.deploy.formers.await_restored(&self.direct, what, &order)).await
     }
 
@@ -176,7 +177,7 @@ impl Actions for Execute {
         join_all(reachable.map(|at| Box::pin(self.direct.last_look(at, &stop, &updates)))).await;
     }
 
-    async fn clear_up(self: Arc<Self>, progress: Progress) -> Needs {
+    async fn clear_up(self: Arc<Self>, progress: ProgressReporter) -> Needs {
         Box::pin(self.charts.clear_up(&progress)).await
     }
 
@@ -197,11 +198,11 @@ impl Actions for Execute {
         self.direct.end_hooks(&states, none_left).await
     }
 
-    async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> Search {
-        Prune::new(&self.direct, &stop).before_steps().await
+    async fn before_steps(self: Arc<Self>, stop: CancellationToken) -> LeftOverResults {
+        Pruner::new(&self.direct, &stop).before_steps().await
     }
 
-    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> Search {
-        Prune::new(&self.direct, &stop).after_steps(verdict).await
+    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> LeftOverResults {
+        Pruner::new(&self.direct, &stop).after_steps(verdict).await
     }
 }

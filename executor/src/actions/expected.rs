@@ -6,15 +6,15 @@ use futures::{StreamExt, stream};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{context::Context, diff::describe_owner, inventory::Inventory, task::Task};
+use super::{context::Context, diff::describe_owner, inventory::Inventory, task::ObjectTask};
 use crate::{
     kubernetes::{
         client::discovery::{self, Absence},
-        objects::object::{self, Found},
+        objects::object::{self, ReadResult},
     },
     mask::Secrets,
     plan::{
-        self, Expected, Work,
+        self, ExpectedTokens, Work,
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
@@ -52,7 +52,7 @@ impl Expectations {
         &mut self,
         cx: &Context,
         inventory: &Inventory,
-        expected: &Expected,
+        expected: &ExpectedTokens,
         deadline: Instant,
     ) -> Result<Vec<Changed>, String> {
         let checks: Vec<_> =
@@ -71,7 +71,8 @@ impl Expectations {
     /// Records the expectations for a successor, and adds those that an earlier owner of the run has recorded.
     pub(super) fn resume(&mut self, earlier: &ResumeState, recorder: &Recorder) {
         for (&(step, cluster), uid) in &self.0 {
-            let expected = || checkpoint::Expected { step: step.0, cluster: cluster.0.into(), uid: uid.clone() };
+            let expected =
+                || checkpoint::ExpectationCheckpoint { step: step.0, cluster: cluster.0.into(), uid: uid.clone() };
             recorder.note(|| Checkpoint::Expected(expected()));
         }
         self.0.extend(earlier.expected.clone());
@@ -79,7 +80,7 @@ impl Expectations {
 
     /// Binds a write to the object that the caller observed: another object of that name is refused as STALE. `has_written` states
     /// whether an earlier attempt may have created it.
-    pub(super) async fn bind(&self, task: &mut Task<'_>, has_written: bool) -> Result<(), Verdict> {
+    pub(super) async fn bind(&self, task: &mut ObjectTask<'_>, has_written: bool) -> Result<(), Verdict> {
         match self.0.get(&task.unit()) {
             Some(uid) => Box::pin(bind(task, uid.as_deref(), has_written)).await,
             None => Ok(()),
@@ -87,11 +88,11 @@ impl Expectations {
     }
 }
 
-async fn bind(task: &mut Task<'_>, uid: Option<&str>, has_written: bool) -> Result<(), Verdict> {
+async fn bind(task: &mut ObjectTask<'_>, uid: Option<&str>, has_written: bool) -> Result<(), Verdict> {
     // An earlier owner of the run may have created the object, or deleted it to recreate it.
-    if task.cx.earlier.in_doubt.contains(&(task.order.step, Target::Cluster(task.at))) {
+    if task.cx.earlier.indeterminate.contains(&(task.order.step, Target::Cluster(task.at))) {
         let found = task.read_metadata().await?;
-        if found.is_none_or(|it| Some(&*it.uid) != uid && task.cx.state.instance.has_applied(&it)) {
+        if found.is_none_or(|metadata| Some(&*metadata.uid) != uid && task.cx.state.instance.has_applied(&metadata)) {
             return Ok(());
         }
     }
@@ -133,7 +134,7 @@ async fn check(
         }
         Err(discovery::Error::Unknown { .. }) => {
             match cluster.absence(subject.api_version, subject.kind, deadline).await {
-                Ok(Absence::Proven) => Found::NotThere,
+                Ok(Absence::Proven) => ReadResult::NotThere,
                 Ok(Absence::Elsewhere(version, _)) => {
                     return Err(classify::kind_unknown(&subject, None, Some(&version)));
                 }
@@ -144,11 +145,11 @@ async fn check(
         Err(discovery::Error::Failed(why)) => return Err(classify::discovery_failed(&subject, &why)),
     };
     let found = match found {
-        Found::There(object) => Some(object),
-        Found::NotThere => None,
+        ReadResult::There(object) => Some(object),
+        ReadResult::NotThere => None,
     };
     if cx.token(direct, found.as_ref()) == token {
-        return Ok(Ok(found.as_ref().and_then(|it| it["metadata"]["uid"].as_str()).map(str::to_owned)));
+        return Ok(Ok(found.as_ref().and_then(|live| live["metadata"]["uid"].as_str()).map(str::to_owned)));
     }
     let what = match &found {
         None => format!("{} does not exist any more", classify::name(&subject)),
@@ -159,7 +160,7 @@ async fn check(
 }
 
 /// Describes how an object differs from its manifest, and who changed it.
-fn describe_state(cx: &Context, direct: &plan::Direct, object: &Value) -> String {
+fn describe_state(cx: &Context, direct: &plan::DirectObject, object: &Value) -> String {
     let declared: Value = serde_json::from_slice(&direct.manifest).unwrap_or_default();
     let differences = compare::differences(&declared, object);
     let secrets = Secrets::between(&direct.manifest, object, &cx.secrets);

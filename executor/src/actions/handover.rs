@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     clients::adapter::{self, allow::AddressPattern},
-    kubernetes::client::access::Source,
+    kubernetes::client::access::AccessSource,
     plan::{Plan, Work, target::Clusters},
 };
 
@@ -40,7 +40,7 @@ impl fmt::Display for NotAllowed {
 /// cluster. `allowed` does not count if the executor `impersonates`: an adapter could use the credentials without doing so.
 pub(crate) fn not_allowed(
     plan: &Plan,
-    sources: &Clusters<Source>,
+    sources: &Clusters<AccessSource>,
     allowed: &[AddressPattern],
     impersonates: bool,
 ) -> Vec<NotAllowed> {
@@ -51,7 +51,7 @@ pub(crate) fn not_allowed(
         if work.port == 0 || allowed.iter().any(|pattern| pattern.matches(&work.host, work.port)) {
             continue;
         }
-        let own = work.clusters.iter().filter(|&&cluster| !matches!(sources[cluster], Source::Kubeconfig(_)));
+        let own = work.clusters.iter().filter(|&&cluster| !matches!(sources[cluster], AccessSource::Kubeconfig(_)));
         let own: BTreeSet<_> = own.map(|&cluster| plan.clusters[cluster].as_str()).collect();
         if !own.is_empty() {
             found.entry(adapter::address(&work.host, work.port.into())).or_default().extend(own);

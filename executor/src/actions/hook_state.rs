@@ -11,35 +11,35 @@ use crate::{
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
-        hooks::{Decision, Record},
+        hooks::{HookDecision, HookRecord},
         responses::failure::Failure,
         resume::{ResumeState, checkpoint::HookDone},
     },
 };
 
 /// What a run knows of its hooks.
-pub(super) struct Hooks {
-    pub(super) clusters: Clusters<OnCluster>,
+pub(super) struct HookState {
+    pub(super) clusters: Clusters<ClusterHookState>,
     pub(super) namespaces: Namespaces,
 }
 
 #[derive(Default)]
-pub(super) struct OnCluster {
+pub(super) struct ClusterHookState {
     /// Whether the cluster's design has steps that are hooks.
     pub(super) has_steps: bool,
     /// The namespace that the plan has for the record.
     pub(super) home: OnceLock<Option<String>>,
     /// The record that the run's success would leave.
-    pub(super) planned: OnceLock<Record>,
+    pub(super) planned: OnceLock<HookRecord>,
     /// The record as the run has found it.
-    pub(super) stored: OnceCell<Stored>,
-    pub(super) decision: OnceCell<Decision>,
+    pub(super) stored: OnceCell<StoredHookRecord>,
+    pub(super) decision: OnceCell<HookDecision>,
     /// Set once the record says that a run is under way.
     pub(super) announced: OnceCell<()>,
     /// Objects of hooks that are to be deleted, and when.
     pub(super) temporary: Mutex<Vec<(ObjectId, EndOf)>>,
     /// The first object that the last look before the post hooks has found not ready any more.
-    pub(super) relapsed: OnceCell<Option<StepIx>>,
+    pub(super) first_no_longer_ready: OnceCell<Option<StepIx>>,
     /// Why the cluster is not rolled back: a hook before that has failed.
     pub(super) not_to_revert: OnceLock<Failure>,
 }
@@ -57,24 +57,27 @@ impl EndOf {
     }
 }
 
-pub(super) enum Stored {
+pub(super) enum StoredHookRecord {
     Absent,
-    There(Record),
+    There(HookRecord),
     /// The credentials may not read it.
     Forbidden,
 }
 
-impl Stored {
-    pub(super) fn record(&self) -> Option<&Record> {
+impl StoredHookRecord {
+    pub(super) fn record(&self) -> Option<&HookRecord> {
         if let Self::There(record) = self { Some(record) } else { None }
     }
 }
 
-impl Hooks {
+impl HookState {
     pub(super) fn new(plan: &Plan) -> Self {
         let has_steps = plan.by_design(|at| plan.hooks_of(at).next().is_some());
         Self {
-            clusters: has_steps.into_iter().map(|has_steps| OnCluster { has_steps, ..OnCluster::default() }).collect(),
+            clusters: has_steps
+                .into_iter()
+                .map(|has_steps| ClusterHookState { has_steps, ..ClusterHookState::default() })
+                .collect(),
             namespaces: Namespaces::default(),
         }
     }
@@ -82,15 +85,15 @@ impl Hooks {
     /// Continues from what earlier owners of the run have decided and done.
     pub(super) fn resume(&mut self, earlier: &ResumeState) {
         for (&at, hooks) in &earlier.hooks {
-            let decision = hooks.occasion.try_into().ok().zip(hooks.cause.try_into().ok());
-            let decision = decision.map(|(occasion, cause)| Decision { occasion, cause });
+            let decision = hooks.trigger.try_into().ok().zip(hooks.cause.try_into().ok());
+            let decision = decision.map(|(trigger, cause)| HookDecision { trigger, cause });
             self.clusters[at].decision = OnceCell::new_with(decision);
         }
         // By now the cluster has the record of the version that is rolled back.
         if let Some((former, only)) =
             earlier.former_hooks.clone().filter(|_| earlier.reverts.is_some()).zip(self.clusters.first_mut())
         {
-            only.stored = former.map_or(Stored::Absent, Stored::There).into();
+            only.stored = former.map_or(StoredHookRecord::Absent, StoredHookRecord::There).into();
             only.announced = ().into();
         }
         for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {

@@ -15,20 +15,20 @@ use switchyard_proto::{
 use tokio::time::Instant;
 
 pub(crate) use self::recorded::{HookReport, Moment, RecordedHook};
-use self::run::Run;
+use self::run::HookRun;
 use super::{
-    Attempt, Done, Order,
-    direct::Direct,
-    hook_state::{EndOf, OnCluster},
+    AttemptRequest, AttemptResult, UnitSuccess,
+    direct::DirectActions,
+    hook_state::{ClusterHookState, EndOf},
 };
 use crate::{
-    kubernetes::locks::Past,
+    kubernetes::locks::DesignHistory,
     plan::{
         Hook, Plan, Step,
         target::{ClusterIx, Clusters},
     },
     policy::{
-        hooks::{Decision, Occasion, Record},
+        hooks::{HookDecision, HookRecord, HookTrigger},
         responses::{
             classify::Verdict,
             failure::{Failure, Reason, capped},
@@ -40,13 +40,13 @@ use crate::{
 /// Runs the hooks of a run on one cluster.
 #[derive(Clone, Copy)]
 pub(super) struct HookRunner<'a> {
-    direct: &'a Direct,
+    direct: &'a DirectActions,
     plan: &'a Plan,
     at: ClusterIx,
-    state: &'a OnCluster,
+    state: &'a ClusterHookState,
 }
 
-impl Direct {
+impl DirectActions {
     pub(super) fn hooks_on(&self, at: ClusterIx) -> HookRunner<'_> {
         HookRunner { direct: self, plan: &self.cx.plan, at, state: &self.hooks.clusters[at] }
     }
@@ -68,16 +68,16 @@ impl<'a> HookRunner<'a> {
         &self.plan.clusters[self.at]
     }
 
-    fn planned(self) -> &'a Record {
-        self.state.planned.get_or_init(|| Record::of(self.plan, self.at))
+    fn planned(self) -> &'a HookRecord {
+        self.state.planned.get_or_init(|| HookRecord::of(self.plan, self.at))
     }
 
     /// Reports whether the cluster may have a record. Most designs have no hooks, and the Lease spares them the request.
     fn may_have_record(self) -> bool {
-        let by_lease = match self.direct.inventory.past(self.at) {
-            Some(Past::Kinds(inventory)) => inventory.hooks.is_some(),
-            Some(Past::Nothing) => false,
-            Some(Past::Unknown) | None => true,
+        let by_lease = match self.direct.inventory.design_history(self.at) {
+            Some(DesignHistory::Kinds(inventory)) => inventory.hooks.is_some(),
+            Some(DesignHistory::Nothing) => false,
+            Some(DesignHistory::Unknown) | None => true,
         };
         let is_by_name = self.plan.steps.is_empty() && !self.plan.deploys();
         let is_inherited = self.direct.cx.earlier.former_hooks.is_some();
@@ -88,14 +88,17 @@ impl<'a> HookRunner<'a> {
     }
 
     /// Returns which hooks run. The first call decides that, so it has to come before the first write.
-    pub(super) async fn decision(self, order: &Order) -> Result<Decision, Verdict> {
+    pub(super) async fn decision(self, order: &AttemptRequest) -> Result<HookDecision, Verdict> {
         let decide = async || {
             let decision = self.decide(order).await?;
             let cluster = self.at.0.into();
-            let occasion = decision.occasion.into();
+            let trigger = decision.trigger.into();
             let cause = decision.cause.into();
-            let commit =
-                self.direct.cx.recorder.commit(|| Checkpoint::Hooks(checkpoint::Hooks { cluster, occasion, cause }));
+            let commit = self
+                .direct
+                .cx
+                .recorder
+                .commit(|| Checkpoint::Hooks(checkpoint::HooksCheckpoint { cluster, trigger, cause }));
             commit.await.map_err(Verdict::Refused)?;
             self.announce(decision).await;
             Ok(decision)
@@ -105,33 +108,33 @@ impl<'a> HookRunner<'a> {
 
     /// Records that a deployment is under way, so that the next run knows if this one is killed. That fails as long as the namespace
     /// does not exist, and is then tried again before each hook.
-    async fn announce(self, decision: Decision) {
+    async fn announce(self, decision: HookDecision) {
         let Ok(stored) = self.stored().await else { return };
         let is_recorded = self.plan.records_hooks(self.at) || (self.plan.deploys() && stored.record().is_some());
         if !self.plan.dry_run && is_recorded && (decision.runs() || decision.installs()) {
-            let record = || Record::unfinished(stored.record(), self.planned(), decision);
+            let record = || HookRecord::unfinished(stored.record(), self.planned(), decision);
             self.state.announced.get_or_try_init(async || self.write(&record()).await).await.ok();
         }
     }
 
     /// Makes an attempt at the step of a hook.
-    pub(super) async fn step(self, hook: &Hook, order: &Order) -> Attempt {
+    pub(super) async fn step(self, hook: &Hook, order: &AttemptRequest) -> AttemptResult {
         let decision = match self.decision(order).await {
             Ok(decision) => decision,
-            Err(verdict) => return Attempt { hook: Some(Box::default()), ..Attempt::ended(verdict) },
+            Err(verdict) => return AttemptResult { hook: Some(Box::default()), ..AttemptResult::ended(verdict) },
         };
         let because = decision.because(&hook.events);
         let mut attempt = match decision.event(&hook.events).filter(|_| decision.runs()) {
             None => skipped(because),
             Some(_) if let Some(refusal) = self.refusal_after_last_look(hook, order).await => {
-                Attempt { hook: Some(Box::default()), ..Attempt::ended(Verdict::Refused(refusal)) }
+                AttemptResult { hook: Some(Box::default()), ..AttemptResult::ended(Verdict::Refused(refusal)) }
             }
             Some(event) => {
                 self.announce(decision).await;
                 let id = &self.plan.steps[order.step].id;
-                let is_repeated = decision.occasion == Occasion::RepeatedInstall;
+                let is_repeated = decision.trigger == HookTrigger::RepeatedInstall;
                 let show = &|output| order.progress.output(output);
-                let run = Run {
+                let run = HookRun {
                     runner: self,
                     hook,
                     id,
@@ -157,16 +160,16 @@ impl<'a> HookRunner<'a> {
     }
 
     /// Returns why a post hook must not run: it relies on the other objects, and one of them has ceased to be ready.
-    async fn refusal_after_last_look(self, hook: &Hook, order: &Order) -> Option<Failure> {
+    async fn refusal_after_last_look(self, hook: &Hook, order: &AttemptRequest) -> Option<Failure> {
         if hook.phase() != Phase::Post || !self.plan.options.require_ready || self.plan.dry_run {
             return None;
         }
         let look = || Box::pin(self.direct.last_look(self.at, &order.stop, &order.progress.updates));
-        let relapsed = *self.state.relapsed.get_or_init(look).await;
+        let first_no_longer_ready = *self.state.first_no_longer_ready.get_or_init(look).await;
         if order.stop.is_cancelled() {
             return Some(Failure::new(Reason::Cancelled, "the hook was not run, because the run was stopped"));
         }
-        let component = &self.plan.steps[relapsed?].component.name;
+        let component = &self.plan.steps[first_no_longer_ready?].component.name;
         let text = format!(
             "the hook was not run on cluster {}, because {component} is not ready any more",
             self.cluster_name()
@@ -203,9 +206,9 @@ impl<'a> HookRunner<'a> {
         warnings
     }
 
-    async fn record_end(self, decision: Decision, state: DeploymentState) -> Result<(), Verdict> {
+    async fn record_end(self, decision: HookDecision, state: DeploymentState) -> Result<(), Verdict> {
         let before = self.stored().await?.record();
-        match Record::after(before, self.planned(), decision, state) {
+        match HookRecord::after(before, self.planned(), decision, state) {
             Some(record) if before == Some(&record) && !self.state.announced.initialized() => Ok(()),
             Some(record) => self.write(&record).await,
             None => self.remove().await,
@@ -214,7 +217,7 @@ impl<'a> HookRunner<'a> {
 }
 
 /// Returns the result of a hook that does not run.
-fn skipped(because: &str) -> Attempt {
+fn skipped(because: &str) -> AttemptResult {
     let hook = Some(Box::new(v1::HookResult { event: String::new(), because: because.into() }));
-    Attempt { hook, ..Attempt::done(Done::new(v1::Change::Unchanged, None), 0) }
+    AttemptResult { hook, ..AttemptResult::done(UnitSuccess::new(v1::Change::Unchanged, None), 0) }
 }

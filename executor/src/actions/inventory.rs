@@ -28,19 +28,19 @@ use tokio::{
 };
 
 use self::{
-    items::{Item, Items},
+    items::{InventoryItem, InventoryItemReader},
     list::Query,
     prove::Prover,
 };
 pub(super) use self::{
     list::Labelled,
-    prove::{Seen, Signs},
+    prove::{InventoryObject, Signs},
 };
-use super::{Order, context::Context};
+use super::{AttemptRequest, context::Context};
 use crate::{
     kubernetes::{
-        locks::Past,
-        objects::{holdings::Listed, listing::Unlisted},
+        locks::DesignHistory,
+        objects::{holdings::KindListing, listing::ListError},
     },
     plan::{
         self, Plan, Work,
@@ -63,12 +63,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The lists of a run.
 pub(super) struct Inventory {
     /// Past of the design on each cluster. Empty if the executor keeps no Leases.
-    past: Clusters<Past>,
-    by_cluster: Clusters<OnceCell<Lists>>,
+    design_history: Clusters<DesignHistory>,
+    by_cluster: Clusters<OnceCell<ClusterListings>>,
     /// Set once the Secrets that no list has shown are read.
     secrets_read: Clusters<OnceCell<()>>,
     /// The names of the objects that Helm has labelled, by cluster, apiVersion, kind and namespace.
-    of_helm: Mutex<HashMap<(ClusterIx, [String; 3]), helm::Names>>,
+    of_helm: Mutex<HashMap<(ClusterIx, [String; 3]), helm::HelmNamesCell>>,
     /// Budget that pages count against while they are read.
     pub(super) budget: Budget,
     /// Memory for the objects that are kept.
@@ -81,24 +81,29 @@ pub(super) struct Inventory {
 
 /// Result of the lists of one cluster.
 #[derive(Default)]
-struct Lists {
+struct ClusterListings {
     /// The plan's objects.
-    seen: HashMap<StepIx, Seen>,
+    seen: HashMap<StepIx, InventoryObject>,
     /// Objects of the design that the plan has no step for.
     others: Vec<Labelled>,
     /// Origins of the plan's objects, Namespaces aside, if the design's id is derived.
     origins: BTreeSet<String>,
     /// By apiVersion and kind: whether all namespaces were listed, or why nothing was.
-    kinds: BTreeMap<(String, String), Result<bool, Unlisted>>,
+    kinds: BTreeMap<(String, String), Result<bool, ListError>>,
 }
 
 /// Direct steps with their objects.
-type Steps<'a> = Vec<(StepIx, &'a plan::Direct)>;
+type DirectSteps<'a> = Vec<(StepIx, &'a plan::DirectObject)>;
 
 impl Inventory {
-    pub(super) fn new(plan: &Plan, past: Clusters<Past>, budget: Budget, has_expectations: bool) -> Self {
+    pub(super) fn new(
+        plan: &Plan,
+        design_history: Clusters<DesignHistory>,
+        budget: Budget,
+        has_expectations: bool,
+    ) -> Self {
         Self {
-            past,
+            design_history,
             by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
             secrets_read: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
             of_helm: Mutex::default(),
@@ -110,24 +115,31 @@ impl Inventory {
     }
 
     /// Returns what the Lease on a cluster records of the design; `None` if the executor keeps no Leases.
-    pub(super) fn past(&self, at: ClusterIx) -> Option<&Past> {
-        self.past.get(at)
+    pub(super) fn design_history(&self, at: ClusterIx) -> Option<&DesignHistory> {
+        self.design_history.get(at)
     }
 
     /// Reports whether a cluster is listed before anything is written there: the design was there before, or it matters whether it
     /// was and the lack of a Lease does not prove the opposite.
     pub(super) fn may_be_there(&self, cx: &Context, at: ClusterIx) -> bool {
-        let was_there = self.past(at).is_some_and(|past| *past != Past::Nothing || cx.plan.undeploys());
+        let was_there = self
+            .design_history(at)
+            .is_some_and(|design_history| *design_history != DesignHistory::Nothing || cx.plan.undeploys());
         was_there || cx.plan.prunes() || cx.state.instance.is_derived
     }
 
     /// Returns a step's object as listed. The first call for a cluster takes its lists.
-    pub(super) async fn seen(&self, cx: &Context, (step, at): (StepIx, ClusterIx), deadline: Instant) -> Option<&Seen> {
+    pub(super) async fn seen(
+        &self,
+        cx: &Context,
+        (step, at): (StepIx, ClusterIx),
+        deadline: Instant,
+    ) -> Option<&InventoryObject> {
         if self.may_be_there(cx, at) { self.lists(cx, at, deadline).await.seen.get(&step) } else { None }
     }
 
     /// Returns a step's object as listed, if the lists of its cluster have been taken.
-    pub(super) fn seen_before(&self, (step, at): (StepIx, ClusterIx)) -> Option<&Seen> {
+    pub(super) fn seen_before(&self, (step, at): (StepIx, ClusterIx)) -> Option<&InventoryObject> {
         self.by_cluster[at].get()?.seen.get(&step)
     }
 
@@ -147,20 +159,25 @@ impl Inventory {
         let inherited = self.by_cluster[at].get().and_then(|lists| lists.origins.last());
         let new = || {
             let heads = cx.plan.objects().map(|object| &object.head);
-            let names = heads.map(|it| {
-                address(&it.api_version, &it.kind, it.metadata.namespace.as_deref().unwrap_or(""), &it.metadata.name)
+            let names = heads.map(|head| {
+                address(
+                    &head.api_version,
+                    &head.kind,
+                    head.metadata.namespace.as_deref().unwrap_or(""),
+                    &head.metadata.name,
+                )
             });
             hex::encode(&names.fold(Sha256::new(), Sha256::chain_update).finalize()[..6])
         };
-        inherited.or(unlisted.map(|it| &it.origin)).unwrap_or_else(|| self.new_origin.get_or_init(new))
+        inherited.or(unlisted.map(|tracking| &tracking.origin)).unwrap_or_else(|| self.new_origin.get_or_init(new))
     }
 
     /// Returns the result of a cluster's lists, which are taken once.
-    async fn lists(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> &Lists {
+    async fn lists(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> &ClusterListings {
         self.by_cluster[at].get_or_init(|| self.list(cx, at, deadline).boxed()).await
     }
 
-    async fn list(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> Lists {
+    async fn list(&self, cx: &Context, at: ClusterIx, deadline: Instant) -> ClusterListings {
         let plan = &cx.plan;
         let namespaces = &namespaces(cx, at);
         let label = (DESIGN_LABEL, plan.design.id.as_str());
@@ -170,7 +187,7 @@ impl Inventory {
             requests.push(async move { (self.list_kind(cx, at, query, &kind, steps).await, kind) }.boxed());
         }
         let mut results = stream::iter(requests).buffer_unordered(AT_ONCE);
-        let mut lists = Lists::default();
+        let mut lists = ClusterListings::default();
         while let Some((result, kind)) = results.next().await {
             let result = result.map(|(listed, origins)| lists.add(listed, origins));
             lists.kinds.insert(kind, result);
@@ -181,15 +198,15 @@ impl Inventory {
         // The writes give all objects one origin, and a prune has to know the others.
         if lists.origins.len() > 1 && plan.prunes() && !plan.undeploys() && !plan.dry_run {
             let origins = lists.origins.iter().cloned().collect();
-            let before = checkpoint::Listed { cluster: at.0.into(), origins, ..Default::default() };
+            let before = checkpoint::InventoryCheckpoint { cluster: at.0.into(), origins, ..Default::default() };
             cx.recorder.commit(|| Checkpoint::Listed(before)).boxed().await.ok();
         }
         lists
     }
 
     /// Returns the kinds to list, by apiVersion and kind: those of the plan's direct steps, and those that the design had before.
-    fn kinds<'a>(&self, plan: &'a Plan, at: ClusterIx) -> BTreeMap<(String, String), Steps<'a>> {
-        let mut kinds = BTreeMap::<_, Steps<'_>>::new();
+    fn kinds<'a>(&self, plan: &'a Plan, at: ClusterIx) -> BTreeMap<(String, String), DirectSteps<'a>> {
+        let mut kinds = BTreeMap::<_, DirectSteps<'_>>::new();
         for (ix, step) in plan.steps.iter_enumerated() {
             if let Some(Work::Direct(object)) = step.work_on(at) {
                 kinds
@@ -199,8 +216,8 @@ impl Inventory {
             }
         }
         if wants_others(plan) {
-            let known = match self.past(at) {
-                Some(Past::Kinds(recorded)) => recorded.kinds.clone(),
+            let known = match self.design_history(at) {
+                Some(DesignHistory::Kinds(recorded)) => recorded.kinds.clone(),
                 _ => plan.kinds_on(at).collect(),
             };
             for (api_version, kind) in known.iter() {
@@ -220,8 +237,8 @@ impl Inventory {
         at: ClusterIx,
         query: &Query<'_>,
         kind: &(String, String),
-        steps: Steps<'_>,
-    ) -> Result<(Listed<Item>, BTreeSet<String>), Unlisted> {
+        steps: DirectSteps<'_>,
+    ) -> Result<(KindListing<InventoryItem>, BTreeSet<String>), ListError> {
         let Some(kind) = query.served(kind).await? else { return Ok((list::whole(Vec::new()), BTreeSet::new())) };
         let to_prove = if cx.plan.undeploys() { &[] } else { &steps[..] };
         let schema = match to_prove.first() {
@@ -229,10 +246,10 @@ impl Inventory {
             None => None,
         };
         // Tokens are made of the whole object.
-        let may_hash = kind::is_definition(&kind.api_version, &kind.kind) && !self.observes;
+        let may_hash = kind::is_crd(&kind.api_version, &kind.kind) && !self.observes;
         let hashed = to_prove.iter().filter(|_| may_hash).map(|(step, _)| (*step, OnceLock::new())).collect();
         let prover = Prover { cx, at, kind: &kind, schema, observes: self.observes, hashed };
-        let mut items = Items::new(&prover, &kind, at, &steps, &self.memory);
+        let mut items = InventoryItemReader::new(&prover, &kind, at, &steps, &self.memory);
         let is_metadata_enough = to_prove.is_empty() && Relations::are_in_metadata(&kind.api_version, &kind.kind);
         let listing = async {
             match query.cluster.ahead.take(&cx.plan.design.id, &kind, query.deadline).await {
@@ -247,17 +264,17 @@ impl Inventory {
     }
 }
 
-impl Lists {
+impl ClusterListings {
     /// Adds the list of a kind, and reports whether it covers all namespaces.
-    fn add(&mut self, listed: Listed<Item>, origins: BTreeSet<String>) -> bool {
+    fn add(&mut self, listed: KindListing<InventoryItem>, origins: BTreeSet<String>) -> bool {
         self.origins.extend(origins);
         for item in listed.kept {
             match item {
                 // One name is one object. A list that shows it twice proves nothing.
-                Item::Planned(step, seen) => {
-                    _ = self.seen.entry(step).and_modify(|it| it.is_proven = false).or_insert(*seen)
+                InventoryItem::Planned(step, seen) => {
+                    _ = self.seen.entry(step).and_modify(|earlier| earlier.is_proven = false).or_insert(*seen)
                 }
-                Item::Other(other) => self.others.push(*other),
+                InventoryItem::Other(other) => self.others.push(*other),
             }
         }
         listed.of_all_namespaces
@@ -265,9 +282,9 @@ impl Lists {
 }
 
 /// Returns the deadline for lists that an attempt waits for. It leaves at least half of the time for the write.
-pub(super) fn deadline_of(order: &Order) -> Instant {
+pub(super) fn deadline_of(order: &AttemptRequest) -> Instant {
     let now = Instant::now();
-    now + (order.answer_deadline.saturating_duration_since(now) / 2).min(TIMEOUT)
+    now + (order.response_deadline.saturating_duration_since(now) / 2).min(TIMEOUT)
 }
 
 /// Reports whether the run needs the objects that the plan does not have: to report them, or to keep what they need.

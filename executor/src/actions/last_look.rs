@@ -10,13 +10,13 @@ use switchyard_service::budget::Budget;
 use tokio::time::{Duration, Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::{Ready, Relapse, context::Context, inventory::list::Query, sightings::Sighting};
+use super::{LostReadiness, Ready, context::Context, inventory::list::Query, ready_observations::ReadyObservation};
 use crate::{
     kubernetes::objects::{
         listing::Kind,
-        look::{Place, Unseen},
-        object::{self, Found},
-        readiness::{self, Report},
+        look::{ObjectLocation, Unseen},
+        object::{self, ReadResult},
+        readiness::{self, ReadinessReport},
     },
     mask::Secrets,
     plan::target::{ClusterIx, StepIx},
@@ -39,13 +39,13 @@ pub(super) struct LastLook<'a> {
     pub(super) at: ClusterIx,
     pub(super) stop: &'a CancellationToken,
     /// Called after each look with what is waited for.
-    pub(super) waiting: &'a (dyn Fn(Relapse) + Send + Sync),
+    pub(super) waiting: &'a (dyn Fn(LostReadiness) + Send + Sync),
 }
 
 /// What a look has found of an object that is not ready.
-struct Finding {
+struct UnreadyObject {
     step: StepIx,
-    report: Report,
+    report: ReadinessReport,
     /// Whether waiting cannot help.
     is_final: bool,
 }
@@ -53,16 +53,16 @@ struct Finding {
 impl LastLook<'_> {
     /// Waits until the objects of these steps are all ready in one look, and returns those that are not if that does not happen.
     /// They get time because an autoscaler or a drain makes a healthy workload unready for a while.
-    pub(super) async fn at_all(&self, sightings: &BTreeMap<StepIx, Sighting>) -> Vec<Relapse> {
+    pub(super) async fn at_all(&self, observations: &BTreeMap<StepIx, ReadyObservation>) -> Vec<LostReadiness> {
         let plan = &self.cx.plan;
-        let Some(mut next_look) = sightings.values().map(Sighting::due).max() else { return Vec::new() };
-        if sightings.values().all(Sighting::is_current) {
+        let Some(mut next_look) = observations.values().map(ReadyObservation::due).max() else { return Vec::new() };
+        if observations.values().all(ReadyObservation::is_current) {
             return Vec::new();
         }
         let first_deadline = Instant::now() + plan.time_on_cluster();
         let mut deadline = first_deadline;
         let mut findings = Vec::new();
-        while let Some(found) = self.stop.run_until_cancelled(self.look(sightings, next_look)).await {
+        while let Some(found) = self.stop.run_until_cancelled(self.look(observations, next_look)).await {
             findings = found;
             let now = Instant::now();
             let are_on_their_way = findings.iter().all(|finding| finding.report.is_on_its_way);
@@ -72,19 +72,20 @@ impl LastLook<'_> {
             if findings.is_empty() || findings.iter().any(|finding| finding.is_final) || now >= deadline {
                 break;
             }
-            for Finding { step, report, .. } in &findings {
+            for UnreadyObject { step, report, .. } in &findings {
                 let ready = Ready::masked(report.as_awaited(), &self.secrets(*step));
-                (self.waiting)(Relapse { step: *step, cluster: self.at, ready });
+                (self.waiting)(LostReadiness { step: *step, cluster: self.at, ready });
             }
             next_look = deadline.min(now + BETWEEN_LOOKS);
         }
-        let relapses: Vec<_> = findings.into_iter().map(|finding| self.relapse(finding).boxed()).collect();
-        stream::iter(relapses).buffered(AT_ONCE).collect().await
+        let readiness_losses: Vec<_> =
+            findings.into_iter().map(|finding| self.lost_readiness(finding).boxed()).collect();
+        stream::iter(readiness_losses).buffered(AT_ONCE).collect().await
     }
 
-    async fn relapse(&self, Finding { step, report, .. }: Finding) -> Relapse {
+    async fn lost_readiness(&self, UnreadyObject { step, report, .. }: UnreadyObject) -> LostReadiness {
         let ready = Ready::with_log(self.cx.cluster(self.at), report, || self.secrets(step), self.stop).await;
-        Relapse { step, cluster: self.at, ready }
+        LostReadiness { step, cluster: self.at, ready }
     }
 
     fn secrets(&self, step: StepIx) -> Secrets {
@@ -92,50 +93,54 @@ impl LastLook<'_> {
         Secrets::around(manifest.unwrap_or_default(), &self.cx.secrets)
     }
 
-    async fn look(&self, sightings: &BTreeMap<StepIx, Sighting>, due: Instant) -> Vec<Finding> {
+    async fn look(&self, observations: &BTreeMap<StepIx, ReadyObservation>, due: Instant) -> Vec<UnreadyObject> {
         sleep_until(due).await;
         let mut by_kind = BTreeMap::<_, Vec<_>>::new();
-        for (&step, sighting) in sightings {
+        for (&step, observation) in observations {
             if let Some(object) = self.cx.plan.steps[step].object_on(self.at) {
-                by_kind.entry((&object.head.api_version, &object.head.kind)).or_default().push((step, sighting));
+                by_kind.entry((&object.head.api_version, &object.head.kind)).or_default().push((step, observation));
             }
         }
         let looks: Vec<_> = by_kind.values().map(|of_kind| self.at_kind(of_kind).boxed()).collect();
         stream::iter(looks).buffered(AT_ONCE).concat().await
     }
 
-    async fn at_kind(&self, sightings: &[(StepIx, &Sighting)]) -> Vec<Finding> {
+    async fn at_kind(&self, observations: &[(StepIx, &ReadyObservation)]) -> Vec<UnreadyObject> {
         let cluster = self.cx.cluster(self.at);
         let deadline = Instant::now() + LONGEST_LOOK;
         let mut findings = Vec::new();
         let mut places = Vec::new();
-        for &(step, sighting) in sightings {
+        for &(step, observation) in observations {
             let Some(object) = self.cx.plan.steps[step].object_on(self.at) else { continue };
             match cluster.locate(&self.cx.subject(object, cluster), deadline).await {
-                Ok(place) if readiness::may_relapse(cluster, &place.subject, &place.resource) => {
-                    places.push((step, sighting, place));
+                Ok(place) if readiness::may_lose_readiness(cluster, &place.subject, &place.resource) => {
+                    places.push((step, observation, place));
                 }
                 Ok(_) => {}
-                Err(Unseen::NotServed) => findings.push(Finding::unknown(step, "its kind is no longer served", true)),
-                Err(Unseen::Unreadable(why)) => findings.push(Finding::unknown(step, &why.failure().message, false)),
+                Err(Unseen::NotServed) => {
+                    findings.push(UnreadyObject::unknown(step, "its kind is no longer served", true))
+                }
+                Err(Unseen::Unreadable(why)) => {
+                    findings.push(UnreadyObject::unknown(step, &why.failure().message, false))
+                }
             }
         }
         let mut listed = self.list(&places.iter().map(|(.., place)| place).collect::<Vec<_>>(), deadline).await;
         let mut looks = Vec::new();
-        for (step, sighting, place) in &places {
+        for (step, observation, place) in &places {
             let object = listed.remove(&[place.subject.namespace, place.subject.name].map(String::from));
-            looks.push(self.at_object((*step, sighting), place, object, deadline).boxed());
+            looks.push(self.at_object((*step, observation), place, object, deadline).boxed());
         }
         findings.extend(stream::iter(looks).buffered(AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten());
         findings
     }
 
     /// Returns objects of one kind by namespace and name. Those that it lacks have to be read: they may only lack the label.
-    async fn list(&self, places: &[&Place<'_>], deadline: Instant) -> HashMap<[String; 2], Value> {
+    async fn list(&self, places: &[&ObjectLocation<'_>], deadline: Instant) -> HashMap<[String; 2], Value> {
         if places.len() < WORTH_A_LIST {
             return HashMap::new();
         }
-        let Place { subject, resource } = places[0];
+        let ObjectLocation { subject, resource } = places[0];
         let namespaces: BTreeSet<_> = places.iter().map(|place| place.subject.namespace.to_owned()).collect();
         let label = (DESIGN_LABEL, self.cx.plan.design.id.as_str());
         let query =
@@ -154,38 +159,42 @@ impl LastLook<'_> {
 
     async fn at_object(
         &self,
-        (step, sighting): (StepIx, &Sighting),
-        Place { subject, resource }: &Place<'_>,
+        (step, observation): (StepIx, &ReadyObservation),
+        ObjectLocation { subject, resource }: &ObjectLocation<'_>,
         listed: Option<Value>,
         deadline: Instant,
-    ) -> Option<Finding> {
+    ) -> Option<UnreadyObject> {
         let cluster = self.cx.cluster(self.at);
         let found = match listed {
-            Some(object) => Ok(Found::There(object)),
+            Some(object) => Ok(ReadResult::There(object)),
             None => object::read(cluster, subject, resource, "application/json", deadline).await,
         };
         let object = match found {
-            Ok(Found::There(object)) => object,
+            Ok(ReadResult::There(object)) => object,
             // Its controller may have removed it because it has completed.
-            Ok(Found::NotThere) if self.cx.plan.steps[step].object_on(self.at)?.head.runs_to_an_end() => return None,
-            Ok(Found::NotThere) => return Some(Finding::unknown(step, "it was deleted during the run", true)),
+            Ok(ReadResult::NotThere) if self.cx.plan.steps[step].object_on(self.at)?.head.runs_to_an_end() => {
+                return None;
+            }
+            Ok(ReadResult::NotThere) => {
+                return Some(UnreadyObject::unknown(step, "it was deleted during the run", true));
+            }
             // Credentials that may only watch it have seen all that they can.
             Err(verdict) if verdict.failure().reason == Reason::Forbidden => return None,
-            Err(verdict) => return Some(Finding::unknown(step, &verdict.failure().message, false)),
+            Err(verdict) => return Some(UnreadyObject::unknown(step, &verdict.failure().message, false)),
         };
         let report = readiness::of_status(cluster, (subject, resource), &object, WHEN, deadline).await;
-        let restarts = match sighting.waited(cluster) {
+        let restarts = match observation.waited(cluster) {
             Some(waited) => readiness::of_restarts(cluster, &object, Some(waited), WHEN).await,
             None => None,
         };
         let is_final = report.readiness == Readiness::Stalled || matches!(restarts, Some((Stability::Crashed, _)));
         let report = if report.readiness == Readiness::Ready { restarts?.1 } else { report };
-        Some(Finding { step, report, is_final })
+        Some(UnreadyObject { step, report, is_final })
     }
 }
 
-impl Finding {
+impl UnreadyObject {
     fn unknown(step: StepIx, why: &str, is_final: bool) -> Self {
-        Self { step, report: Report::unknown(format!("not known to be ready {WHEN}: {why}")), is_final }
+        Self { step, report: ReadinessReport::unknown(format!("not known to be ready {WHEN}: {why}")), is_final }
     }
 }

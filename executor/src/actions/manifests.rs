@@ -37,7 +37,7 @@ pub(super) struct Manifests {
 
 impl Manifests {
     pub(super) fn new(plan: Arc<Plan>) -> Self {
-        let target = |object: &plan::Direct| {
+        let target = |object: &plan::DirectObject| {
             let manifest = serde_json::from_slice(&object.manifest).ok()?;
             let (kind, name) = fields::scale_target(&manifest)?;
             Some((plan.namespace_of(object).to_owned(), kind.to_owned(), name.to_owned()))
@@ -67,7 +67,7 @@ impl Manifests {
     /// Reports whether the message of an API server names a webhook of the plan, or a Service of the plan as that of a webhook.
     /// Some operators register their webhooks themselves. No field of the response has either name.
     pub(super) fn has_webhook_in(&self, message: &str) -> bool {
-        let of_object = |object: &plan::Direct| match (object.head.group(), object.head.kind.as_str()) {
+        let of_object = |object: &plan::DirectObject| match (object.head.group(), object.head.kind.as_str()) {
             ("", "Service") => vec![format!("//{}.{}.svc:", object.head.metadata.name, self.plan.namespace_of(object))],
             ("admissionregistration.k8s.io", _) => {
                 let manifest: Value = serde_json::from_slice(&object.manifest).unwrap_or_default();
@@ -81,7 +81,7 @@ impl Manifests {
     }
 
     /// Returns the object of a step, prepared for the annotation.
-    pub(super) fn stamp(&self, step: StepIx, object: &plan::Direct) -> Option<&Stamp> {
+    pub(super) fn stamp(&self, step: StepIx, object: &plan::DirectObject) -> Option<&Stamp> {
         let prepare =
             || Some(Stamp::new(&without_records(&object.manifest))?.after(&depends_on(&self.plan, step, object)));
         self.stamps[step][usize::from(object.variant)].get_or_init(prepare).as_ref()
@@ -90,7 +90,7 @@ impl Manifests {
     /// Returns the name of the schema of the object's kind.
     pub(super) async fn schema<'a>(
         &'a self,
-        (object, at): (&plan::Direct, ClusterIx),
+        (object, at): (&plan::DirectObject, ClusterIx),
         cluster: &'a Cluster,
         deadline: Instant,
     ) -> Option<&'a str> {
@@ -101,7 +101,7 @@ impl Manifests {
         }
     }
 
-    pub(super) fn has_autoscaler(&self, object: &plan::Direct, at: ClusterIx) -> bool {
+    pub(super) fn has_autoscaler(&self, object: &plan::DirectObject, at: ClusterIx) -> bool {
         let key =
             || (self.plan.namespace_of(object).to_owned(), object.head.kind.clone(), object.head.metadata.name.clone());
         !self.scaled.is_empty() && self.scaled.get(&key()).is_some_and(|clusters| clusters.contains(&at))
@@ -110,7 +110,11 @@ impl Manifests {
 
 /// Returns the ids of the components that the object of a step depends on. They are the same for a part of the design as for all of
 /// it, and for one cluster as for all, so that neither changes the object. Hooks are not among them for the same reason.
-pub(super) fn depends_on<'a>(Plan { steps, .. }: &'a Plan, step: StepIx, object: &'a plan::Direct) -> Vec<&'a str> {
+pub(super) fn depends_on<'a>(
+    Plan { steps, .. }: &'a Plan,
+    step: StepIx,
+    object: &'a plan::DirectObject,
+) -> Vec<&'a str> {
     let planned = steps[step].depends_on.iter().map(|before| &steps[*before]).filter(|before| !before.is_hook());
     let mut depends_on: Vec<_> = match &object.own_dependencies {
         Some(own) => own.iter().map(String::as_str).collect(),
@@ -121,14 +125,14 @@ pub(super) fn depends_on<'a>(Plan { steps, .. }: &'a Plan, step: StepIx, object:
 }
 
 /// Reports whether a manifest has the ownership label. In a plan that no planner made it may not, and then nobody owns the object.
-pub(super) fn is_labelled(object: &plan::Direct) -> bool {
+pub(super) fn is_labelled(object: &plan::DirectObject) -> bool {
     mentions(&object.manifest, DESIGN_LABEL)
 }
 
 /// Removes the records that a manifest has because it was exported from a cluster.
 pub(super) fn without_records(manifest: &Bytes) -> Bytes {
-    let suspect = Some(manifest).filter(|it| mentions(it, TRACKING) || mentions(it, USERS));
-    let Some(mut object) = suspect.and_then(|it| serde_json::from_slice::<Value>(it).ok()) else {
+    let suspect = Some(manifest).filter(|json| mentions(json, TRACKING) || mentions(json, USERS));
+    let Some(mut object) = suspect.and_then(|json| serde_json::from_slice::<Value>(json).ok()) else {
         return manifest.clone();
     };
     for map in ["/metadata/labels", "/metadata/annotations"] {

@@ -8,13 +8,13 @@ use super::context::Context;
 use crate::{
     kubernetes::objects::{
         diagnosis::Unread,
-        output::{Reader, Turn},
-        readiness::Report,
+        output::{OutputReader, ReadRound},
+        readiness::ReadinessReport,
     },
     mask::Secrets,
     plan::target::ClusterIx,
     policy::readiness::{
-        output::{MOST_OF_OBJECT, MOST_OF_RUN, Shown},
+        output::{MOST_OF_OBJECT, MOST_OF_RUN, OutputByteCount},
         pods,
     },
 };
@@ -44,23 +44,27 @@ pub(super) struct AskedFor {
     pub(super) on_failure: bool,
 }
 
-struct Follower<'a> {
+struct OutputFollower<'a> {
     output: &'a Output<'a>,
-    reader: Reader<'a>,
-    shown: Shown,
+    reader: OutputReader<'a>,
+    shown: OutputByteCount,
     /// Whether a note has said why nothing more is shown.
     is_closed: bool,
 }
 
 impl Output<'_> {
     /// Returns the result of `wait`, and shows the output as the plan and the object ask for it.
-    pub(super) async fn beside(&self, wait: impl Future<Output = Report>, asked_for: AskedFor) -> Report {
+    pub(super) async fn beside(
+        &self,
+        wait: impl Future<Output = ReadinessReport>,
+        asked_for: AskedFor,
+    ) -> ReadinessReport {
         let logs = self.cx.plan.options.logs;
         if logs == Logs::Never || !pods::has_output_to_come(self.object) {
             return wait.await;
         }
-        let reader = Reader::new(self.cx.cluster(self.at), self.object);
-        let mut follower = Follower { output: self, reader, shown: Shown::default(), is_closed: false };
+        let reader = OutputReader::new(self.cx.cluster(self.at), self.object);
+        let mut follower = OutputFollower { output: self, reader, shown: OutputByteCount::default(), is_closed: false };
         let report = tokio::select! {
             biased;
             report = wait => report,
@@ -69,25 +73,25 @@ impl Output<'_> {
         let is_asked_for =
             if report.readiness == Readiness::Ready { asked_for.on_success } else { asked_for.on_failure };
         if logs == Logs::Follow || is_asked_for {
-            follower.read(Turn::Last).await;
+            follower.read(ReadRound::Last).await;
         }
         report
     }
 }
 
-impl Follower<'_> {
-    async fn follow(&mut self) -> Report {
+impl OutputFollower<'_> {
+    async fn follow(&mut self) -> ReadinessReport {
         let mut pause = SHORTEST_PAUSE;
         while !self.is_closed {
             sleep(pause).await;
-            let has_news = self.read(Turn::Further).await;
+            let has_news = self.read(ReadRound::Further).await;
             pause = if has_news { SHORTEST_PAUSE } else { (pause * 2).min(LONGEST_PAUSE) };
         }
         std::future::pending().await
     }
 
     /// Shows what is new, and reports whether anything was.
-    async fn read(&mut self, turn: Turn) -> bool {
+    async fn read(&mut self, turn: ReadRound) -> bool {
         let Self { output: Output { cx, at, step_id, secrets, show, .. }, reader, shown, is_closed } = self;
         if *is_closed {
             return false;
@@ -112,7 +116,7 @@ impl Follower<'_> {
         };
         let why = match reader.read(turn, Instant::now() + TIMEOUT, *secrets, within_limits).await {
             Err(Unread::Forbidden) => "the credentials may not list pods",
-            Err(Unread::Failed) if turn == Turn::Last => "the pods could not be listed",
+            Err(Unread::Failed) if turn == ReadRound::Last => "the pods could not be listed",
             Ok(()) | Err(Unread::Failed) => return has_news,
         };
         *is_closed = true;

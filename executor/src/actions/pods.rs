@@ -10,12 +10,12 @@ use std::{
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Order, context::Context, inventory::deadline_of};
+use super::{AttemptRequest, context::Context, inventory::deadline_of};
 use crate::{
     kubernetes::objects::{
-        listing::Unlisted,
-        owners::Owners,
-        pods::{FRESH, Pod},
+        listing::ListError,
+        owners::OwnerReader,
+        pods::{FRESH, ListedPod},
     },
     plan::{
         relations::Name,
@@ -25,17 +25,17 @@ use crate::{
 };
 
 /// A check of the pods on one cluster.
-pub(super) struct Check<'a> {
+pub(super) struct PodCheck<'a> {
     pub(super) cx: &'a Context,
     pub(super) at: ClusterIx,
     /// Deadline of the requests.
     pub(super) deadline: Instant,
     /// `None` if the pods count as they are.
-    pub(super) wait: Option<Wait<'a>>,
+    pub(super) wait: Option<PodShutdownWait<'a>>,
 }
 
 /// A wait for pods that are shutting down, or are about to be replaced. A dry run takes them for gone.
-pub(super) struct Wait<'a> {
+pub(super) struct PodShutdownWait<'a> {
     pub(super) until: Instant,
     pub(super) stop: &'a CancellationToken,
     /// Reports whether the pods of a step's object are about to be replaced.
@@ -45,39 +45,40 @@ pub(super) struct Wait<'a> {
 }
 
 /// A pod that uses an object.
-struct User {
+struct ConsumerPod {
     /// `namespace/name`.
     pod: String,
     is_leaving: bool,
 }
 
 /// Checks the pods before a step deletes its object.
-pub(super) async fn before_step(cx: &Context, at: ClusterIx, order: &Order) {
+pub(super) async fn before_step(cx: &Context, at: ClusterIx, order: &AttemptRequest) {
     let name = cx.plan.steps[order.step].object_on(at).and_then(|object| cx.plan.name_of(object));
-    Check { cx, at, deadline: deadline_of(order), wait: None }.record(name.into_iter().collect()).await;
+    PodCheck { cx, at, deadline: deadline_of(order), wait: None }.record(name.into_iter().collect()).await;
 }
 
-impl Check<'_> {
+impl PodCheck<'_> {
     /// Records which of these objects the pods of something that stays are using.
     pub(super) async fn record(&self, names: Vec<Name>) {
         let Self { cx, at, .. } = *self;
         let mut by_namespace = BTreeMap::<String, HashSet<Name>>::new();
-        for name in names.into_iter().filter(|it| it.is_needed_by_running_pods() && cx.state.may_have_staying_pods(at))
+        for name in
+            names.into_iter().filter(|name| name.is_needed_by_running_pods() && cx.state.may_have_staying_pods(at))
         {
             by_namespace.entry(name.namespace.clone()).or_default().insert(name);
         }
         for (namespace, names) in by_namespace {
             match self.remaining(&namespace, &names).await {
                 Ok(users) => users.into_iter().for_each(|(name, user)| cx.state.used_by_pod(at, name, &user.pod)),
-                Err(Unlisted::Forbidden(_)) => names.into_iter().for_each(|name| cx.state.pods_forbidden(at, name)),
-                Err(Unlisted::Failed(why)) => names.into_iter().for_each(|name| cx.state.pods_unknown(at, name, &why)),
+                Err(ListError::Forbidden(_)) => names.into_iter().for_each(|name| cx.state.pods_forbidden(at, name)),
+                Err(ListError::Failed(why)) => names.into_iter().for_each(|name| cx.state.pods_unknown(at, name, &why)),
             }
         }
     }
 
     /// Returns the objects that are still in use after the wait.
-    async fn remaining(&self, namespace: &str, names: &HashSet<Name>) -> Result<HashMap<Name, User>, Unlisted> {
-        let mut owners = Owners::new(self.cx.cluster(self.at), self.deadline);
+    async fn remaining(&self, namespace: &str, names: &HashSet<Name>) -> Result<HashMap<Name, ConsumerPod>, ListError> {
+        let mut owners = OwnerReader::new(self.cx.cluster(self.at), self.deadline);
         loop {
             let mut users = self.users(namespace, names, &mut owners).await?;
             let Some(wait) = self.wait.as_ref().filter(|_| users.values().any(|user| user.is_leaving)) else {
@@ -99,12 +100,12 @@ impl Check<'_> {
         &self,
         namespace: &str,
         names: &HashSet<Name>,
-        owners: &mut Owners<'_>,
-    ) -> Result<HashMap<Name, User>, Unlisted> {
+        owners: &mut OwnerReader<'_>,
+    ) -> Result<HashMap<Name, ConsumerPod>, ListError> {
         let pods = self.cx.cluster(self.at).pods(namespace, self.deadline).await?;
-        let mut users = HashMap::<Name, User>::new();
+        let mut users = HashMap::<Name, ConsumerPod>::new();
         let judge = |object: Live<'_>| self.cx.judge(self.at, None).staying(object);
-        for Pod { metadata, uses, .. } in pods.iter() {
+        for ListedPod { metadata, uses, .. } in pods.iter() {
             let is_open = |name: &&Name| names.contains(*name) && users.get(*name).is_none_or(|user| user.is_leaving);
             let used: Vec<_> = uses.iter().filter(is_open).collect();
             if used.is_empty() {
@@ -121,8 +122,9 @@ impl Check<'_> {
             let is_replaced = step.zip(self.wait.as_ref()).is_some_and(|(step, wait)| (wait.replaces)(step));
             let is_leaving = metadata.deletion_timestamp.is_some() || is_replaced;
             users.extend(
-                used.into_iter()
-                    .map(|name| (name.clone(), User { pod: format!("{namespace}/{}", metadata.name), is_leaving })),
+                used.into_iter().map(|name| {
+                    (name.clone(), ConsumerPod { pod: format!("{namespace}/{}", metadata.name), is_leaving })
+                }),
             );
         }
         Ok(users)

@@ -5,15 +5,15 @@ use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
 
 use super::{
-    Attempt, Fate, Order,
+    AttemptRequest, AttemptResult, LeftOverResult,
     apply::refusal,
-    direct::Direct,
+    direct::DirectActions,
     inventory::Labelled,
-    prune::Prune,
-    task::{Task, done},
+    prune::Pruner,
+    task::{ObjectTask, done},
 };
 use crate::{
-    kubernetes::objects::{Change, apply::Applied, metadata::Records},
+    kubernetes::objects::{Change, apply::AppliedObject, metadata::MetadataPatcher},
     plan::{self, target::ClusterIx},
     policy::{
         fields,
@@ -26,38 +26,41 @@ use crate::{
 
 /// Returns what becomes of an attempt at an object. Most are returned as they are.
 pub(super) async fn free(
-    direct: &Direct,
-    what: (&plan::Direct, ClusterIx),
-    order: &Order,
-    attempt: Attempt,
-) -> Attempt {
+    direct: &DirectActions,
+    what: (&plan::DirectObject, ClusterIx),
+    order: &AttemptRequest,
+    attempt: AttemptResult,
+) -> AttemptResult {
     let head = &what.0.head;
     let refused = match &attempt.result {
-        Err(Verdict::Refused(it))
-            if it.reason == Reason::Invalid && (&*head.api_version, &*head.kind) == ("v1", "Service") =>
+        Err(Verdict::Refused(failure))
+            if failure.reason == Reason::Invalid && (&*head.api_version, &*head.kind) == ("v1", "Service") =>
         {
-            it.clone()
+            failure.clone()
         }
         _ => return attempt,
     };
-    let act = async |task: Task<'_>| make_room(direct, &task, refused).await;
-    let Attempt { result, warnings, .. } = Box::pin(direct.attempt(what, order, act)).await;
-    Attempt { result, warnings: [attempt.warnings, warnings].concat(), ..attempt }
+    let act = async |task: ObjectTask<'_>| make_room(direct, &task, refused).await;
+    let AttemptResult { result, warnings, .. } = Box::pin(direct.attempt(what, order, act)).await;
+    AttemptResult { result, warnings: [attempt.warnings, warnings].concat(), ..attempt }
 }
 
 /// Prunes the left-overs that are in the way, if the run may. Fails with the verdict on the Service unless this is a dry run.
-async fn make_room(direct: &Direct, task: &Task<'_>, refused: Failure) -> Result<Attempt, Verdict> {
+async fn make_room(direct: &DirectActions, task: &ObjectTask<'_>, refused: Failure) -> Result<AttemptResult, Verdict> {
     let plan = &task.cx.plan;
-    let holders = holders(direct, task).await;
-    if holders.is_empty() && plan.dry_run {
+    let conflicting = conflicting_services(direct, task).await;
+    if conflicting.is_empty() && plan.dry_run {
         return Err(Verdict::Refused(refused));
     }
-    if holders.is_empty() {
+    if conflicting.is_empty() {
         return Err(classify::invalid_service(refused, plan.time_on_cluster()));
     }
-    let (found, live): (Vec<_>, Vec<_>) = holders.into_iter().unzip();
-    let names =
-        found.iter().map(|it| format!("{}/{}", it.metadata.namespace, it.metadata.name)).collect::<Vec<_>>().join(", ");
+    let (found, live): (Vec<_>, Vec<_>) = conflicting.into_iter().unzip();
+    let names = found
+        .iter()
+        .map(|holder| format!("{}/{}", holder.metadata.namespace, holder.metadata.name))
+        .collect::<Vec<_>>()
+        .join(", ");
     let blocked = |way_out: &str| {
         let text = format!(
             "{} needs the node port or address of Service {names}, which an earlier version of the design left; {way_out}",
@@ -73,35 +76,35 @@ async fn make_room(direct: &Direct, task: &Task<'_>, refused: Failure) -> Result
     }
     // The API server has refused the port before it looked at the rest.
     refusal::validate_as_new(task, &live).await?;
-    let fates = Prune::new(direct, &task.order.stop).ahead(task.at, &found).await;
-    if fates.iter().filter(|it| matches!(it.fate, Fate::Gone(_))).count() < found.len() {
-        let kept = fates.iter().find_map(|it| it.kept.as_ref());
+    let fates = Pruner::new(direct, &task.order.stop).ahead(task.at, &found).await;
+    if fates.iter().filter(|left_over| matches!(left_over.fate, LeftOverResult::Gone(_))).count() < found.len() {
+        let kept = fates.iter().find_map(|left_over| left_over.kept.as_ref());
         return Err(blocked(&kept.map_or_else(|| "it could not be deleted".into(), |kept| kept.about("it"))));
     }
     if !plan.dry_run {
         return Err(classify::room_made(&task.subject, &names, plan.time_on_cluster()));
     }
     let change = if task.listed().await.is_some() { Change::Configured } else { Change::Created };
-    let applied = Applied { change, namespace: task.subject.namespace.to_owned(), ..Applied::default() };
+    let applied = AppliedObject { change, namespace: task.subject.namespace.to_owned(), ..AppliedObject::default() };
     let warning = format!("Service {names} would be pruned first, because it has the node port or address");
-    Ok(Attempt::new(Ok(done(&task.subject, applied, Evidence::Read)), 0, vec![warning]))
+    Ok(AttemptResult::new(Ok(done(&task.subject, applied, Evidence::Read)), 0, vec![warning]))
 }
 
 /// Returns the left-over Services that have what the task's Service asks for.
-async fn holders<'a>(direct: &'a Direct, task: &Task<'_>) -> Vec<(&'a Labelled, Value)> {
+async fn conflicting_services<'a>(direct: &'a DirectActions, task: &ObjectTask<'_>) -> Vec<(&'a Labelled, Value)> {
     let wanted = fields::allocated(&serde_json::from_slice(&task.object.manifest).unwrap_or_default());
-    let mut holders = Vec::new();
+    let mut conflicting = Vec::new();
     for other in direct.inventory.others(task.at) {
         if wanted.is_empty() || (&*other.kind.api_version, &*other.kind.kind) != ("v1", "Service") {
             continue;
         }
         let subject =
             &Subject { namespace: &other.metadata.namespace, name: &other.metadata.name, ..task.subject.clone() };
-        if let Ok(Some(live)) = (Records { subject, ..task.records() }).read().await
-            && fields::allocated(&live).iter().any(|it| wanted.contains(it))
+        if let Ok(Some(live)) = (MetadataPatcher { subject, ..task.records() }).read().await
+            && fields::allocated(&live).iter().any(|allocation| wanted.contains(allocation))
         {
-            holders.push((other, live));
+            conflicting.push((other, live));
         }
     }
-    holders
+    conflicting
 }

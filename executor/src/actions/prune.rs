@@ -12,9 +12,9 @@ use tokio::time::{Duration, Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Fate, LeftOver, ObjectId, Search,
+    LeftOver, LeftOverResult, LeftOverResults, ObjectId,
     context::Context,
-    direct::Direct,
+    direct::DirectActions,
     inventory::{
         Labelled,
         left_overs::Dropped,
@@ -26,11 +26,11 @@ use super::{
 use crate::{
     kubernetes::objects::remove::{self, Removal, Removed},
     plan::{
-        removal::{OwnRights, Phase},
+        removal::{DeletionPhase, OwnRights},
         target::ClusterIx,
     },
     policy::{
-        deletion::{Decision, Kept, Live},
+        deletion::{DeletionDecision, KeepDecision, Live},
         responses::{
             classify::{Subject, Verdict},
             failure::Reason,
@@ -48,14 +48,14 @@ const TRIES: u32 = 3;
 const SEARCH: Duration = Duration::from_secs(30);
 
 /// Handles the left-overs of a run.
-pub(super) struct Prune<'a> {
-    direct: &'a Direct,
+pub(super) struct Pruner<'a> {
+    direct: &'a DirectActions,
     cx: &'a Context,
     stop: &'a CancellationToken,
 }
 
-impl<'a> Prune<'a> {
-    pub(super) fn new(direct: &'a Direct, stop: &'a CancellationToken) -> Self {
+impl<'a> Pruner<'a> {
+    pub(super) fn new(direct: &'a DirectActions, stop: &'a CancellationToken) -> Self {
         Self { direct, cx: &direct.cx, stop }
     }
 
@@ -75,17 +75,18 @@ impl<'a> Prune<'a> {
     /// Prunes the left-overs that have to go before the steps of an undeploy: those that depend on objects of the plan or mount its
     /// claims, and those whose backend or operator may be in the plan. If recorded hooks run after the deletions, these are all
     /// but the Namespaces of those hooks.
-    pub(super) async fn before_steps(&self) -> Search {
+    pub(super) async fn before_steps(&self) -> LeftOverResults {
         let plan = &self.cx.plan;
         let all = self.search_all().await.unwrap_or_default();
         self.prepare(&all).await;
         let claims = plan.objects().filter(|object| object.head.kind == "PersistentVolumeClaim");
-        let claims: HashSet<_> = claims.filter_map(|it| plan.name_of(it)).collect();
+        let claims: HashSet<_> = claims.filter_map(|claim| plan.name_of(claim)).collect();
         let each = all.iter().map(|&(at, dropped)| {
             if let Some(later) = self.direct.hooks_on(at).namespaces_for_later() {
-                let is_for_later = |it: &Labelled| it.kind.kind == "Namespace" && later.contains(&it.metadata.name);
+                let is_for_later =
+                    |object: &Labelled| object.kind.kind == "Namespace" && later.contains(&object.metadata.name);
                 return self
-                    .prune(at, dropped, dropped.objects.iter().filter(|it| !is_for_later(it)).collect())
+                    .prune(at, dropped, dropped.objects.iter().filter(|object| !is_for_later(object)).collect())
                     .boxed();
             }
             let mut needed: HashSet<_> = plan.steps.iter().map(|step| step.id.clone()).collect();
@@ -93,9 +94,9 @@ impl<'a> Prune<'a> {
             for Wave { phase, objects } in
                 waves(&plan.design.id, dropped.objects.iter(), &OwnRights::default()).into_iter().rev()
             {
-                for found in objects.into_iter().filter(|it| !it.live().has_contents()) {
+                for found in objects.into_iter().filter(|object| !object.live().has_contents()) {
                     let (component, depends_on) = found.live().component(&plan.design.id);
-                    if (phase < Phase::Main && !plan.steps.is_empty())
+                    if (phase < DeletionPhase::Main && !plan.steps.is_empty())
                         || depends_on.iter().any(|id| needed.contains(id))
                         || found.relations.uses.iter().any(|name| claims.contains(name))
                     {
@@ -108,37 +109,37 @@ impl<'a> Prune<'a> {
         });
         let each: Vec<_> = each.collect();
         let found = join_all(each).await.concat();
-        let has_failed = found.iter().any(|left_over| matches!(left_over.fate, Fate::Failed(..)));
+        let has_failed = found.iter().any(|left_over| matches!(left_over.fate, LeftOverResult::Failed(..)));
         self.direct.left_overs.has_failed_before_steps.store(has_failed, Ordering::Relaxed);
-        Search { found, ..Search::default() }
+        LeftOverResults { found, ..LeftOverResults::default() }
     }
 
     /// Prunes left-overs that are in the way of a step, and returns their fates. They are reported with the others.
     pub(super) async fn ahead(&self, at: ClusterIx, objects: &[&Labelled]) -> Vec<LeftOver> {
         let all = self.search_all().await.unwrap_or_default();
         self.check_limit(&all);
-        let is_meant = |uid: &str| objects.iter().any(|it| it.metadata.uid == uid);
+        let is_meant = |uid: &str| objects.iter().any(|object| object.metadata.uid == uid);
         let mut found = Vec::new();
         if let Some((_, dropped)) = all.iter().find(|(cluster, _)| *cluster == at) {
             found = self
-                .prune(at, dropped, dropped.objects.iter().filter(|it| is_meant(&it.metadata.uid)).collect())
+                .prune(at, dropped, dropped.objects.iter().filter(|object| is_meant(&object.metadata.uid)).collect())
                 .boxed()
                 .await;
         }
         let mut ahead = self.direct.left_overs.pruned_ahead.lock().expect("nothing panics while it holds the lock");
         ahead.extend(found);
-        ahead.iter().filter(|it| it.cluster == at && is_meant(&it.object.uid)).cloned().collect()
+        ahead.iter().filter(|left_over| left_over.cluster == at && is_meant(&left_over.object.uid)).cloned().collect()
     }
 
     /// Reports the left-overs, and prunes them if the plan asks for that. The steps have ended with `verdict`.
-    pub(super) async fn after_steps(&self, verdict: RunVerdict) -> Search {
+    pub(super) async fn after_steps(&self, verdict: RunVerdict) -> LeftOverResults {
         let mut search = self.rest(verdict).await;
         let mut ahead = self.direct.left_overs.pruned_ahead.lock().expect("nothing panics while it holds the lock");
         search.found.splice(..0, ahead.drain(..));
         search
     }
 
-    async fn rest(&self, verdict: RunVerdict) -> Search {
+    async fn rest(&self, verdict: RunVerdict) -> LeftOverResults {
         let plan = &self.cx.plan;
         // If no step has succeeded, the clusters may not answer at all.
         let is_known = plan.dry_run || self.direct.left_overs.are_known();
@@ -146,9 +147,9 @@ impl<'a> Prune<'a> {
             || verdict == RunVerdict::Cancelled
             || (verdict == RunVerdict::Failed && !is_known)
         {
-            return Search::default();
+            return LeftOverResults::default();
         }
-        let Some(all) = self.search_all().await else { return Search::default() };
+        let Some(all) = self.search_all().await else { return LeftOverResults::default() };
         let has_failed = if plan.dry_run { self.cx.state.would_fail() } else { verdict != RunVerdict::Succeeded };
         if self.direct.left_overs.has_failed_before_steps.load(Ordering::Relaxed) {
             self.hold_all(KeepReason::RunIncomplete, "another left-over could not be removed");
@@ -158,15 +159,19 @@ impl<'a> Prune<'a> {
         } else if plan.prunes() {
             self.prepare(&all).await;
         }
-        let each: Vec<_> =
-            all.iter().map(|&(at, it)| self.prune(at, it, it.objects.iter().collect()).boxed()).collect();
+        let each: Vec<_> = all
+            .iter()
+            .map(|&(at, dropped)| self.prune(at, dropped, dropped.objects.iter().collect()).boxed())
+            .collect();
         let found = join_all(each).await.concat();
         let named = || all.iter().map(|(at, dropped)| (&plan.clusters[*at], dropped));
-        Search {
+        LeftOverResults {
             found,
             is_done: true,
-            warnings: named().filter_map(|(name, it)| it.warning(name)).collect(),
-            inventories: named().filter_map(|(name, it)| Some((name.clone(), it.inventory.clone()?))).collect(),
+            warnings: named().filter_map(|(name, dropped)| dropped.warning(name)).collect(),
+            inventories: named()
+                .filter_map(|(name, dropped)| Some((name.clone(), dropped.inventory.clone()?)))
+                .collect(),
         }
     }
 
@@ -179,28 +184,30 @@ impl<'a> Prune<'a> {
 
     async fn check_pods(&self, at: ClusterIx, dropped: &Dropped) {
         let Self { cx, stop, .. } = *self;
-        let goes = |it: &Live<'_>| matches!(cx.judge(at, None).decide(*it, None), Decision::Delete(_));
+        let goes = |object: &Live<'_>| matches!(cx.judge(at, None).decide(*object, None), DeletionDecision::Delete(_));
         let names: Vec<_> =
-            dropped.objects.iter().map(Labelled::live).filter(goes).filter_map(|it| it.name()).collect();
+            dropped.objects.iter().map(Labelled::live).filter(goes).filter_map(|object| object.name()).collect();
         let until = Instant::now() + cx.plan.time_on_cluster();
         // A run that has waited has seen its rollouts end, so only pods that are shutting down will go. A dry run has seen none.
-        let wait = pods::Wait { until, stop, replaces: &|_| cx.plan.dry_run, begins: &|| {} };
+        let wait = pods::PodShutdownWait { until, stop, replaces: &|_| cx.plan.dry_run, begins: &|| {} };
         let wait = (cx.plan.options.wait_until_ready && !cx.plan.undeploys()).then_some(wait);
-        pods::Check { cx, at, deadline: until + SEARCH, wait }.record(names).await;
+        pods::PodCheck { cx, at, deadline: until + SEARCH, wait }.record(names).await;
         note_needs(cx, at, &dropped.objects);
     }
 
     fn hold_all(&self, reason: KeepReason, why: &str) {
-        self.cx.plan.clusters.keys().for_each(|at| self.cx.state.hold(at, Kept::not_attempted(reason, why)));
+        self.cx.plan.clusters.keys().for_each(|at| self.cx.state.hold(at, KeepDecision::not_attempted(reason, why)));
     }
 
     /// Prevents the prune if it would delete more than the plan allows.
     fn check_limit(&self, all: &[(ClusterIx, &Dropped)]) {
         let Some(most) = self.cx.plan.options.prune_at_most else { return };
-        let decisions = all
-            .iter()
-            .flat_map(|(at, it)| it.objects.iter().map(|it| self.cx.judge(*at, None).decide(it.live(), None)));
-        let number = decisions.filter(|it| matches!(it, Decision::Delete(_) | Decision::ListContents)).count();
+        let decisions = all.iter().flat_map(|(at, dropped)| {
+            dropped.objects.iter().map(|object| self.cx.judge(*at, None).decide(object.live(), None))
+        });
+        let number = decisions
+            .filter(|decision| matches!(decision, DeletionDecision::Delete(_) | DeletionDecision::ListContents))
+            .count();
         if number > most {
             self.hold_all(
                 KeepReason::PruneLimit,
@@ -211,11 +218,11 @@ impl<'a> Prune<'a> {
 
     /// Handles those of the objects that have not been reported yet.
     async fn prune(&self, at: ClusterIx, dropped: &Dropped, mut objects: Vec<&Labelled>) -> Vec<LeftOver> {
-        objects.retain(|it| {
-            dropped.reported.lock().expect("nothing panics while it holds the lock").insert(it.metadata.uid.clone())
+        objects.retain(|object| {
+            dropped.reported.lock().expect("nothing panics while it holds the lock").insert(object.metadata.uid.clone())
         });
         // The result of their Namespace or CRD has named them.
-        objects.retain(|it| self.cx.plan.prunes() || !self.cx.state.went_with_another(at, it.live()));
+        objects.retain(|object| self.cx.plan.prunes() || !self.cx.state.went_with_another(at, object.live()));
         let mut all = Vec::new();
         let own = rights::of_left_overs(self.cx, at, &objects).await;
         for Wave { objects: wave, .. } in waves(&self.cx.plan.design.id, objects.into_iter(), &own) {
@@ -226,13 +233,13 @@ impl<'a> Prune<'a> {
             let fates: Vec<_> = stream::iter(fates).buffered(AT_ONCE).collect().await;
             for (found, (fate, kept)) in wave.into_iter().zip(fates) {
                 let Live { api_version, kind, metadata, .. } = found.live();
-                if matches!(fate, Fate::Failed(..))
-                    && kept.as_ref().is_none_or(|it| it.reason != KeepReason::ImplausiblePlan)
+                if matches!(fate, LeftOverResult::Failed(..))
+                    && kept.as_ref().is_none_or(|kept| kept.reason != KeepReason::ImplausiblePlan)
                 {
                     self.cx.judge(at, None).not_removed(found.live());
                     // Not every dependency is declared, so all later waves wait for it.
                     let why = format!("{kind} {} could not be removed", metadata.name);
-                    self.cx.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, why));
+                    self.cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
                 }
                 let Metadata { namespace, name, uid, resource_version, .. } = metadata.clone();
                 let object = ObjectId {
@@ -253,9 +260,11 @@ impl<'a> Prune<'a> {
             }
         }
         // Without any removal, the order of removal means nothing.
-        if all.iter().all(|it| matches!(it.fate, Fate::Left | Fate::Failed(v1::Outcome::Cancelled, _))) {
-            all.sort_by_cached_key(|LeftOver { object: it, .. }| {
-                [&it.api_version, &it.kind, &it.namespace, &it.name].map(String::clone)
+        if all.iter().all(|left_over| {
+            matches!(left_over.fate, LeftOverResult::Left | LeftOverResult::Failed(v1::Outcome::Cancelled, _))
+        }) {
+            all.sort_by_cached_key(|LeftOver { object, .. }| {
+                [&object.api_version, &object.kind, &object.namespace, &object.name].map(String::clone)
             });
         }
         all
@@ -263,8 +272,11 @@ impl<'a> Prune<'a> {
 
     /// Records which objects are about to be deleted, since a successor would not find them any more.
     async fn announce(&self, at: ClusterIx, wave: &[&Labelled]) {
-        let goes = |it: &Live<'_>| {
-            matches!(self.cx.judge(at, None).decide(*it, None), Decision::Delete(_) | Decision::ListContents)
+        let goes = |object: &Live<'_>| {
+            matches!(
+                self.cx.judge(at, None).decide(*object, None),
+                DeletionDecision::Delete(_) | DeletionDecision::ListContents
+            )
         };
         let left_over = |live: Live<'_>| {
             let Metadata { namespace, name, uid, resource_version, .. } = live.metadata.clone();
@@ -277,40 +289,44 @@ impl<'a> Prune<'a> {
                 ..Default::default()
             }
         };
-        let objects: Vec<_> = wave.iter().map(|it| it.live()).filter(goes).map(left_over).collect();
+        let objects: Vec<_> = wave.iter().map(|object| object.live()).filter(goes).map(left_over).collect();
         if !objects.is_empty() && self.cx.recorder.commit(|| Checkpoint::Pruning(Pruning { objects })).await.is_err() {
-            self.cx.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, "the run can no longer be recorded"));
+            self.cx
+                .state
+                .hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, "the run can no longer be recorded"));
         }
     }
 
-    async fn fate(&self, at: ClusterIx, found: &Labelled) -> (Fate, Option<Kept>) {
+    async fn fate(&self, at: ClusterIx, found: &Labelled) -> (LeftOverResult, Option<KeepDecision>) {
         let judge = self.cx.judge(at, None);
         let object = found.live();
         if self.cx.state.went_with_another(at, object) {
-            return (Fate::Gone(v1::Change::Removed), None);
+            return (LeftOverResult::Gone(v1::Change::Removed), None);
         }
         if self.stop.is_cancelled() {
-            self.cx.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, "the run was stopped"));
+            self.cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, "the run was stopped"));
         }
         let decision = judge.decide(object, None);
         judge.record(object, &decision);
         let mut kept = match decision {
-            Decision::Keep(kept) => kept,
-            _ if !self.cx.plan.prunes() => return (Fate::Left, None),
+            DeletionDecision::Keep(kept) => kept,
+            _ if !self.cx.plan.prunes() => return (LeftOverResult::Left, None),
             _ => match self.remove_left_over(at, found).await {
                 Ok(Removed { kept: Some(kept), .. }) => kept,
-                Ok(removed) => return (Fate::Gone(removed.change.into()), None),
+                Ok(removed) => return (LeftOverResult::Gone(removed.change.into()), None),
                 Err(Verdict::Unknown(failure) | Verdict::Again { failure, lost: true, .. }) => {
-                    return (Fate::Failed(v1::Outcome::Indeterminate, failure), None);
+                    return (LeftOverResult::Failed(v1::Outcome::Indeterminate, failure), None);
                 }
-                Err(verdict) => return (Fate::Failed(v1::Outcome::Failed, verdict.failure().clone()), None),
+                Err(verdict) => return (LeftOverResult::Failed(v1::Outcome::Failed, verdict.failure().clone()), None),
             },
         };
         Box::pin(self.cx.name_other(at, &mut kept, &found.metadata.namespace)).await;
         let fate = match kept.as_failure(&object.label()).filter(|_| self.cx.plan.prunes()) {
-            None => Fate::Left,
-            Some(failure) if failure.reason == Reason::Cancelled => Fate::Failed(v1::Outcome::Cancelled, failure),
-            Some(failure) => Fate::Failed(v1::Outcome::Failed, failure),
+            None => LeftOverResult::Left,
+            Some(failure) if failure.reason == Reason::Cancelled => {
+                LeftOverResult::Failed(v1::Outcome::Cancelled, failure)
+            }
+            Some(failure) => LeftOverResult::Failed(v1::Outcome::Failed, failure),
         };
         (fate, Some(kept))
     }
@@ -343,7 +359,7 @@ impl<'a> Prune<'a> {
             // Later attempts read the object, since an earlier one may have changed it.
             let listed = Some(metadata).filter(|_| removal.attempt == 1);
             let result = match self.cx.plan.dry_run {
-                true => remove::rehearse(cluster, &removal, deadline).boxed().await.result,
+                true => remove::dry_run(cluster, &removal, deadline).boxed().await.result,
                 false => remove::remove(cluster, &removal, listed, deadline, deadline, || {}).boxed().await.result,
             };
             let Err(Verdict::Again { after, .. }) = &result else { return result };

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use switchyard_proto::v1::Change;
 
-use super::{Attempt, Done, Order, context::Context, delete::uid_before, rollback::Formers};
+use super::{AttemptRequest, AttemptResult, UnitSuccess, context::Context, delete::uid_before, rollback::Formers};
 use crate::{
     kubernetes::objects::look_back::{self, Dated},
     plan::{
@@ -24,9 +24,9 @@ const MAY_HAVE_REMOVED: &str = "it was found absent after a takeover; the run's 
 pub(super) async fn correct(
     cx: &Context,
     formers: &Formers,
-    (object, at): (&plan::Direct, ClusterIx),
-    order: &Order,
-    Attempt { result, warnings, .. }: &mut Attempt,
+    (object, at): (&plan::DirectObject, ClusterIx),
+    order: &AttemptRequest,
+    AttemptResult { result, warnings, .. }: &mut AttemptResult,
 ) {
     let Ok(done) = result else { return };
     if cx.plan.undeploys() {
@@ -67,9 +67,9 @@ pub(super) async fn correct(
 /// Returns a warning if it is unknown whether the run has removed the object.
 fn correct_removal(
     cx: &Context,
-    (object, at): (&plan::Direct, ClusterIx),
+    (object, at): (&plan::DirectObject, ClusterIx),
     step: StepIx,
-    done: &mut Done,
+    done: &mut UnitSuccess,
 ) -> Option<&'static str> {
     if !matches!(done.change, Change::Absent | Change::Removed) {
         return None;
@@ -79,7 +79,7 @@ fn correct_removal(
         return (done.change == Change::Absent && !was_absent).then_some(MAY_HAVE_REMOVED);
     };
     done.change = Change::Removed;
-    let plan::Head { api_version, kind, metadata } = &object.head;
+    let plan::ManifestHead { api_version, kind, metadata } = &object.head;
     let namespace = cx.plan.namespace_of(object).to_owned();
     let metadata = &Metadata { uid: uid.clone(), name: metadata.name.clone(), namespace, ..Metadata::default() };
     cx.judge(at, Some(step)).removed(Live { api_version, kind, plural: "", metadata });

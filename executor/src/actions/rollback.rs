@@ -23,12 +23,12 @@ use switchyard_proto::v1::{self, Evidence};
 use tokio::time::Instant;
 
 use super::{
-    Attempt, Done, Order,
+    AttemptRequest, AttemptResult, UnitSuccess,
     context::Context,
     delete,
-    direct::Direct,
+    direct::DirectActions,
     pods,
-    task::{Task, absent},
+    task::{ObjectTask, absent},
     wait,
 };
 use crate::{
@@ -36,10 +36,10 @@ use crate::{
         client::discovery::Absence,
         objects::{
             Cluster,
-            apply::Applied,
-            look::Place,
-            metadata::Records,
-            object::{self, Found},
+            apply::AppliedObject,
+            look::ObjectLocation,
+            metadata::MetadataPatcher,
+            object::{self, ReadResult},
             remove,
         },
     },
@@ -49,54 +49,54 @@ use crate::{
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
-        deletion::{Kept, Live},
+        deletion::{KeepDecision, Live},
         fields,
-        ownership::tracking::User,
+        ownership::tracking::SharingDesign,
         proof::revert,
         responses::{
             classify::{self, Subject, Verdict},
             failure::{Failure, Reason},
         },
         resume::{Checkpoint, checkpoint},
-        write::{self, Treatment},
+        write::{self, WriteTreatment},
     },
     wire::{Bare, Metadata},
 };
 
 /// The objects that the run has written, as they were before.
 pub(super) struct Formers {
-    all: Mutex<HashMap<(StepIx, ClusterIx), Arc<Before>>>,
-    lists: absent::Lists,
+    all: Mutex<HashMap<(StepIx, ClusterIx), Arc<RollbackSnapshot>>>,
+    lists: absent::NameListCache,
 }
 
 /// An object before the run's first write to it.
-pub(super) struct Before {
+pub(super) struct RollbackSnapshot {
     /// The object as JSON; `None` if it did not exist.
     object: Option<Bytes>,
     /// The same in the version that the run writes, if that is another one.
     in_planned_version: Option<Bytes>,
     /// The object after its rollback.
-    restored: OnceLock<Applied>,
+    restored: OnceLock<AppliedObject>,
     /// Result of the write, if it is known.
-    written: OnceLock<Written>,
+    written: OnceLock<WriteResult>,
     /// Whether the object is of another design, and the run at most recorded that it uses it.
     is_shared: AtomicBool,
     /// Whether an earlier owner of the run has read it, and may have written or reverted it since.
     is_inherited: bool,
 }
 
-struct Written {
+struct WriteResult {
     change: v1::Change,
     uid: String,
 }
 
-impl Before {
+impl RollbackSnapshot {
     /// Notes the result of a write. After a lost response, an earlier attempt may have created what this one has found.
-    pub(super) fn note_write(&self, order: &Order, Done { change, object, .. }: &Done) {
+    pub(super) fn note_write(&self, order: &AttemptRequest, UnitSuccess { change, object, .. }: &UnitSuccess) {
         if let Some(object) = object
             && (*change == v1::Change::Created || (order.lost_since.is_none() && !self.is_inherited))
         {
-            self.written.get_or_init(|| Written { change: *change, uid: object.uid.clone() });
+            self.written.get_or_init(|| WriteResult { change: *change, uid: object.uid.clone() });
         }
     }
 }
@@ -107,40 +107,42 @@ impl Formers {
     pub(super) fn recorded(Context { earlier, state, plan, secrets, .. }: &Context) -> Self {
         let results: HashMap<_, _> = earlier.units.iter().map(|unit| (unit.at, unit.own())).collect();
         let mut all = HashMap::new();
-        for (&(step, target), checkpoint::Former { object, in_planned_version, .. }) in &earlier.formers {
+        for (&(step, target), checkpoint::SnapshotCheckpoint { object, in_planned_version, .. }) in &earlier.formers {
             let Target::Cluster(at) = target else { continue };
             if let Some(json) = object
                 && plan.steps[step].is_secret()
             {
                 secrets.add_former(&plan.clusters[at], &serde_json::from_slice(json).unwrap_or_default());
             }
-            let result = results.get(&(step, target)).filter(|it| it.outcome() == v1::Outcome::Succeeded);
+            let result = results.get(&(step, target)).filter(|result| result.outcome() == v1::Outcome::Succeeded);
             // After several attempts, an earlier one may have created what the last one found.
-            let known = result.filter(|it| object.is_some() || it.change() == v1::Change::Created || it.attempts == 1);
-            let written =
-                known.and_then(|it| Some(Written { change: it.change(), uid: it.object.as_ref()?.uid.clone() }));
+            let known = result
+                .filter(|result| object.is_some() || result.change() == v1::Change::Created || result.attempts == 1);
+            let written = known.and_then(|result| {
+                Some(WriteResult { change: result.change(), uid: result.object.as_ref()?.uid.clone() })
+            });
             let is_of_another = || {
-                let former = object.as_ref().and_then(|it| serde_json::from_slice::<Bare>(it).ok());
-                let owner = former.as_ref().map(|it| state.instance.owner_of_planned(&it.metadata));
+                let former = object.as_ref().and_then(|json| serde_json::from_slice::<Bare>(json).ok());
+                let owner = former.as_ref().map(|former| state.instance.owner_of_planned(&former.metadata));
                 let treatment = owner
                     .zip(plan.steps[step].object_on(at))
-                    .map(|(owner, it)| write::treatment(owner, plan.options.existing, &it.head));
-                matches!(treatment, Some(Treatment::Share(_) | Treatment::Refuse(_)))
+                    .map(|(owner, planned)| write::treatment(owner, plan.options.existing, &planned.head));
+                matches!(treatment, Some(WriteTreatment::Share(_) | WriteTreatment::Refuse(_)))
             };
-            let before = Before {
+            let before = RollbackSnapshot {
                 object: object.clone(),
                 in_planned_version: in_planned_version.clone(),
                 restored: OnceLock::new(),
                 written: written.map(OnceLock::from).unwrap_or_default(),
-                is_shared: result.map_or_else(is_of_another, |it| !it.shared_with.is_empty()).into(),
+                is_shared: result.map_or_else(is_of_another, |result| !result.shared_with.is_empty()).into(),
                 is_inherited: true,
             };
             all.insert((step, at), Arc::new(before));
         }
-        Self { all: Mutex::new(all), lists: absent::Lists::default() }
+        Self { all: Mutex::new(all), lists: absent::NameListCache::default() }
     }
 
-    fn of(&self, at: (StepIx, ClusterIx)) -> Option<Arc<Before>> {
+    fn of(&self, at: (StepIx, ClusterIx)) -> Option<Arc<RollbackSnapshot>> {
         self.all.lock().expect("nothing panics while it holds the lock").get(&at).cloned()
     }
 
@@ -150,7 +152,7 @@ impl Formers {
     }
 
     /// Notes whether the object is only shared. A step's result cannot tell: it may be cancelled after the write, or lose the response.
-    pub(super) fn set_shared(&self, task: &Task<'_>, is_shared: bool) {
+    pub(super) fn set_shared(&self, task: &ObjectTask<'_>, is_shared: bool) {
         if let Some(before) = self.of(task.unit()) {
             before.is_shared.store(is_shared, Ordering::Relaxed);
         }
@@ -158,21 +160,24 @@ impl Formers {
 
     /// Remembers what the object is before the run's first write to it, if the run may be rolled back. If that cannot be read or
     /// recorded, nothing may be written.
-    pub(super) async fn remember(&self, task: &Task<'_>) -> Result<Option<Arc<Before>>, Verdict> {
+    pub(super) async fn remember(&self, task: &ObjectTask<'_>) -> Result<Option<Arc<RollbackSnapshot>>, Verdict> {
         match self.of(task.unit()) {
             None if task.cx.plan.rolls_back() => Box::pin(self.record(task)).await.map(Some),
             before => Ok(before),
         }
     }
 
-    async fn record(&self, task: &Task<'_>) -> Result<Arc<Before>, Verdict> {
+    async fn record(&self, task: &ObjectTask<'_>) -> Result<Arc<RollbackSnapshot>, Verdict> {
         let is_absent = task.inventory.seen_before(task.unit()).is_none() && self.lists.lack(task).await;
         let [object, in_planned_version] = if is_absent { [None, None] } else { read_before(task).await? };
-        let unit = checkpoint::Unit::new(task.order.step, task.order.target);
-        let former =
-            checkpoint::Former { unit, object: object.clone(), in_planned_version: in_planned_version.clone() };
+        let unit = checkpoint::CheckpointUnit::new(task.order.step, task.order.target);
+        let former = checkpoint::SnapshotCheckpoint {
+            unit,
+            object: object.clone(),
+            in_planned_version: in_planned_version.clone(),
+        };
         task.cx.recorder.commit(|| Checkpoint::Former(former)).await.map_err(Verdict::Refused)?;
-        let before = Arc::new(Before {
+        let before = Arc::new(RollbackSnapshot {
             object,
             in_planned_version,
             restored: Default::default(),
@@ -194,17 +199,17 @@ impl Formers {
         &self,
         cx: &Context,
         at: ClusterIx,
-        order: &Order,
-        Place { subject, resource }: &Place<'_>,
-        done: &mut Done,
+        order: &AttemptRequest,
+        ObjectLocation { subject, resource }: &ObjectLocation<'_>,
+        done: &mut UnitSuccess,
     ) -> bool {
         let Some(before) = self.of((order.step, at)) else { return true };
         let cluster = cx.cluster(at);
         let manager = &cx.manager;
         let found = object::read::<Value>(cluster, subject, resource, "application/json", order.deadline).await;
-        let Ok(Found::There(now)) = found else { return false };
+        let Ok(ReadResult::There(now)) = found else { return false };
         let former = before.in_planned_version.as_ref().or(before.object.as_ref());
-        match former.map(|it| serde_json::from_slice::<Value>(it).unwrap_or_default()) {
+        match former.map(|json| serde_json::from_slice::<Value>(json).unwrap_or_default()) {
             _ if revert::applied_in(&now, manager).is_none() => return true,
             None => done.change = v1::Change::Created,
             Some(former) if former["metadata"]["uid"] != now["metadata"]["uid"] => {
@@ -217,7 +222,7 @@ impl Formers {
             Some(_) => {}
         }
         if done.change != v1::Change::Unchanged {
-            before.written.get_or_init(|| Written { change: done.change, uid: Metadata::of(&now).uid });
+            before.written.get_or_init(|| WriteResult { change: done.change, uid: Metadata::of(&now).uid });
         }
         true
     }
@@ -225,32 +230,32 @@ impl Formers {
     /// Reverts what the run has changed in an object on a cluster.
     pub(super) async fn roll_back(
         &self,
-        direct: &Direct,
-        (object, cluster): (&plan::Direct, ClusterIx),
-        order: &Order,
-    ) -> Attempt {
-        let Some(before) = self.of((order.step, cluster)) else { return Attempt::nothing_to_revert() };
+        direct: &DirectActions,
+        (object, cluster): (&plan::DirectObject, ClusterIx),
+        order: &AttemptRequest,
+    ) -> AttemptResult {
+        let Some(before) = self.of((order.step, cluster)) else { return AttemptResult::nothing_to_revert() };
         let may_be_reverted = before.is_inherited && direct.cx.earlier.rolling_back.is_some();
         direct.cx.state.roll_back();
-        direct.cx.sightings.forget((order.step, cluster));
+        direct.cx.ready_observations.forget((order.step, cluster));
         if let Some(verdict) = without_lock(direct.cx.cluster(cluster), may_be_reverted || order.lost_since.is_some()) {
-            return Attempt::ended(verdict);
+            return AttemptResult::ended(verdict);
         }
-        let was_written = before.written.get().is_some_and(|it| it.change != v1::Change::Unchanged);
+        let was_written = before.written.get().is_some_and(|written| written.change != v1::Change::Unchanged);
         // An earlier owner may have gone on to delete the definition of the kind.
         if may_be_reverted && before.object.is_none() && object.kind_by.is_some() {
             let site = direct.cx.cluster(cluster);
             let subject = direct.cx.subject(object, site);
-            let absence = site.absence(subject.api_version, subject.kind, order.answer_deadline).await;
+            let absence = site.absence(subject.api_version, subject.kind, order.response_deadline).await;
             match absence {
                 Ok(Absence::Proven) if was_written => {
-                    return Attempt::done(Done { change: v1::Change::Removed, ..absent(&subject) }, 0);
+                    return AttemptResult::done(UnitSuccess { change: v1::Change::Removed, ..absent(&subject) }, 0);
                 }
-                Ok(Absence::Proven) => return Attempt::nothing_to_revert(),
+                Ok(Absence::Proven) => return AttemptResult::nothing_to_revert(),
                 _ => {}
             }
         }
-        let act = async |task: Task<'_>| Ok(self.revert(&task, &before).await);
+        let act = async |task: ObjectTask<'_>| Ok(self.revert(&task, &before).await);
         let mut attempt = direct.attempt((object, cluster), order, act).await;
         if let Ok(done) = &mut attempt.result
             && done.change == v1::Change::Unchanged
@@ -265,61 +270,66 @@ impl Formers {
     /// Fails if [`roll_back`](Self::roll_back) would leave an object as it is, as far as that can be known beforehand.
     pub(super) async fn check(
         &self,
-        direct: &Direct,
-        (object, cluster): (&plan::Direct, ClusterIx),
-        order: &Order,
-    ) -> Attempt {
-        let Some(before) = self.of((order.step, cluster)) else { return Attempt::nothing_to_revert() };
+        direct: &DirectActions,
+        (object, cluster): (&plan::DirectObject, ClusterIx),
+        order: &AttemptRequest,
+    ) -> AttemptResult {
+        let Some(before) = self.of((order.step, cluster)) else { return AttemptResult::nothing_to_revert() };
         if before.is_shared.load(Ordering::Relaxed) || !direct.cx.cluster(cluster).may_be_written() {
-            return Attempt::nothing_to_revert();
+            return AttemptResult::nothing_to_revert();
         }
         direct.cx.state.roll_back();
-        let act = async |task: Task<'_>| {
+        let act = async |task: ObjectTask<'_>| {
             match before.object.as_ref().and_then(|former| serde_json::from_slice(former).ok()) {
                 Some(former) => restore::check(&task, &former).await?,
                 None => check_deletion(&task).await?,
             }
-            Ok(Attempt::nothing_to_revert())
+            Ok(AttemptResult::nothing_to_revert())
         };
         direct.attempt((object, cluster), order, act).await
     }
 
-    async fn revert(&self, task: &Task<'_>, before: &Before) -> Attempt {
+    async fn revert(&self, task: &ObjectTask<'_>, before: &RollbackSnapshot) -> AttemptResult {
         let Some(object) = &before.object else {
             if task.cx.earlier.keeps_claims {
                 match Box::pin(claims::reason_to_keep(task)).await {
                     Ok(Some(kept)) => {
-                        let refusal = Attempt::ended(not_deleted(&task.subject, &kept));
-                        return Attempt { kept: Some(Box::new(kept)), ..refusal };
+                        let refusal = AttemptResult::ended(not_deleted(&task.subject, &kept));
+                        return AttemptResult { kept: Some(Box::new(kept)), ..refusal };
                     }
                     Ok(None) => {}
-                    Err(verdict) => return Attempt::ended(verdict),
+                    Err(verdict) => return AttemptResult::ended(verdict),
                 }
             }
             self.await_pods(task).await;
             return revert_creation(task, before.written.get()).await;
         };
         match serde_json::from_slice(object) {
-            Ok(object) if before.is_shared.load(Ordering::Relaxed) => {
-                restore_use(task, &object).await.map_or_else(Attempt::ended, |()| Attempt::nothing_to_revert())
-            }
+            Ok(object) if before.is_shared.load(Ordering::Relaxed) => restore_use(task, &object)
+                .await
+                .map_or_else(AttemptResult::ended, |()| AttemptResult::nothing_to_revert()),
             Ok(object) => {
                 let attempt = restore::object(task, before, &object).await;
                 let is_unchanged = attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Unchanged);
                 // The write was refused, and only others have written the object.
-                if is_unchanged && before.written.get().is_none() { Attempt::nothing_to_revert() } else { attempt }
+                if is_unchanged && before.written.get().is_none() {
+                    AttemptResult::nothing_to_revert()
+                } else {
+                    attempt
+                }
             }
-            Err(_) => Attempt::ended(classify::unexpected_answer(&task.subject, "it is not an object")),
+            Err(_) => AttemptResult::ended(classify::unexpected_response(&task.subject, "it is not an object")),
         }
     }
 
     /// Waits until the pods of the reverted version have stopped using an object that the run has created.
-    async fn await_pods(&self, Task { cx, at, object, order, .. }: &Task<'_>) {
+    async fn await_pods(&self, ObjectTask { cx, at, object, order, .. }: &ObjectTask<'_>) {
         let replaces = &|step| self.of((step, *at)).is_some_and(|before| before.restored.get().is_some());
         // The rest of the time is for the deletion.
         let until = Instant::now() + order.deadline.saturating_duration_since(Instant::now()) * 3 / 4;
-        let wait = Some(pods::Wait { until, stop: &order.stop, replaces, begins: &|| order.progress.written() });
-        pods::Check { cx, at: *at, deadline: order.deadline, wait }
+        let wait =
+            Some(pods::PodShutdownWait { until, stop: &order.stop, replaces, begins: &|| order.progress.written() });
+        pods::PodCheck { cx, at: *at, deadline: order.deadline, wait }
             .record(cx.plan.name_of(object).into_iter().collect())
             .await;
     }
@@ -327,16 +337,16 @@ impl Formers {
     /// Waits until an object that was restored is ready.
     pub(super) async fn await_restored(
         &self,
-        direct: &Direct,
-        (object, cluster): (&plan::Direct, ClusterIx),
-        order: &Order,
-    ) -> Attempt {
+        direct: &DirectActions,
+        (object, cluster): (&plan::DirectObject, ClusterIx),
+        order: &AttemptRequest,
+    ) -> AttemptResult {
         let restored = self.of((order.step, cluster)).and_then(|before| before.restored.get().cloned());
         let Some(restored) = restored.filter(|_| direct.cx.cluster(cluster).may_be_written()) else {
-            return Attempt::nothing_to_revert();
+            return AttemptResult::nothing_to_revert();
         };
-        let act = async |task: Task<'_>| {
-            Ok(Attempt::done(wait::conclude(&task, restored, Evidence::Written, None).await?, 0))
+        let act = async |task: ObjectTask<'_>| {
+            Ok(AttemptResult::done(wait::conclude(&task, restored, Evidence::Written, None).await?, 0))
         };
         direct.attempt((object, cluster), order, act).await
     }
@@ -344,8 +354,8 @@ impl Formers {
 
 /// Returns the object as it is before the run's first write to it: in the version in which it was applied and, if that is
 /// another one, in that of the plan. Costs a read unless a list has shown the object.
-async fn read_before(task: &Task<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
-    let Task { cluster, order, subject, resource, .. } = task;
+async fn read_before(task: &ObjectTask<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
+    let ObjectTask { cluster, order, subject, resource, .. } = task;
     // A forced write may take fields that somebody has changed since the list.
     let options = &task.cx.plan.options;
     let may_take = options.force_conflicts || !options.take_over_managers.is_empty();
@@ -358,16 +368,16 @@ async fn read_before(task: &Task<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
         },
     };
     let object: Value =
-        serde_json::from_slice(&body).map_err(|_| classify::unexpected_answer(subject, "it is not an object"))?;
+        serde_json::from_slice(&body).map_err(|_| classify::unexpected_response(subject, "it is not an object"))?;
     // Managed fields refer to the version in which they were applied.
     match revert::applied_in(&object, &task.cx.manager) {
         Some(version) if version != subject.api_version => {
             let subject = Subject { api_version: version, ..subject.clone() };
             let accept = "application/json";
-            match object::read::<Box<RawValue>>(cluster, &subject, resource, accept, order.answer_deadline).await? {
-                Found::There(object) => Ok([Some(bytes(&object)), Some(body)]),
+            match object::read::<Box<RawValue>>(cluster, &subject, resource, accept, order.response_deadline).await? {
+                ReadResult::There(object) => Ok([Some(bytes(&object)), Some(body)]),
                 // That version is no longer served.
-                Found::NotThere => Ok([Some(body), None]),
+                ReadResult::NotThere => Ok([Some(body), None]),
             }
         }
         _ => Ok([Some(body), None]),
@@ -376,13 +386,13 @@ async fn read_before(task: &Task<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
 
 /// Returns the verdict on reverting anything on a cluster whose lock the run has lost. It may be down, so nothing is sent. If the
 /// result `is_in_doubt`, an earlier attempt or owner may have reverted the object.
-fn without_lock(cluster: &Cluster, is_in_doubt: bool) -> Option<Verdict> {
+fn without_lock(cluster: &Cluster, is_indeterminate: bool) -> Option<Verdict> {
     if cluster.may_be_written() {
         return None;
     }
     let lost = || format!("the run can no longer prove that it holds its lock on cluster {}", cluster.name);
     let why = cluster.given_up().unwrap_or_else(lost);
-    Some(match is_in_doubt {
+    Some(match is_indeterminate {
         true => Verdict::Unknown(Failure::new(
             Reason::AnswerLost,
             format!("it is unknown whether it was rolled back: {why}"),
@@ -392,15 +402,16 @@ fn without_lock(cluster: &Cluster, is_in_doubt: bool) -> Option<Verdict> {
 }
 
 /// Gives the record that the design uses an object of another design the value that it had before the run.
-async fn restore_use(task: &Task<'_>, before: &Value) -> Result<(), Verdict> {
+async fn restore_use(task: &ObjectTask<'_>, before: &Value) -> Result<(), Verdict> {
     let records = task.records();
-    let user = User::all(&Metadata::of(before), &task.address()).find(|it| it.tracking.id == records.instance.id);
+    let user =
+        SharingDesign::all(&Metadata::of(before), &task.address()).find(|user| user.tracking.id == records.instance.id);
     let Some(now) = records.read().await? else { return Ok(()) };
     records.set_user(&Metadata::of(&now), user.as_ref()).await
 }
 
 /// Fails if an object that the run has created is marked to be kept.
-async fn check_deletion(task: &Task<'_>) -> Result<(), Verdict> {
+async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     let Subject { api_version, kind, .. } = task.subject;
     // A kept claim or CRD must not keep a rollout from restoring its namespace, or the cluster could never be tried again.
     if task.cx.earlier.is_of_rollout && !may_have_pods(api_version, kind) {
@@ -412,22 +423,22 @@ async fn check_deletion(task: &Task<'_>) -> Result<(), Verdict> {
 }
 
 /// Deletes an object that did not exist before the run.
-async fn revert_creation(task: &Task<'_>, written: Option<&Written>) -> Attempt {
+async fn revert_creation(task: &ObjectTask<'_>, written: Option<&WriteResult>) -> AttemptResult {
     let subject = &task.subject;
     let uid = match written {
-        Some(Written { change: v1::Change::Created, uid, .. }) => uid.clone(),
+        Some(WriteResult { change: v1::Change::Created, uid, .. }) => uid.clone(),
         Some(_) => {
             let text = format!("{} was created by somebody else during the run", classify::name(subject));
-            return Attempt::ended(refused(Reason::Stale, text));
+            return AttemptResult::ended(refused(Reason::Stale, text));
         }
         // It is not known whether the write took effect.
         None => match read(task, subject).await {
-            Ok(None) => return Attempt::nothing_to_revert(),
+            Ok(None) => return AttemptResult::nothing_to_revert(),
             Ok(Some(body)) => match ours(&body, &task.cx.manager) {
                 Some(uid) => uid,
-                None => return Attempt::nothing_to_revert(),
+                None => return AttemptResult::nothing_to_revert(),
             },
-            Err(verdict) => return Attempt::ended(verdict),
+            Err(verdict) => return AttemptResult::ended(verdict),
         },
     };
     let first_seen = OnceLock::from(uid);
@@ -435,8 +446,8 @@ async fn revert_creation(task: &Task<'_>, written: Option<&Written>) -> Attempt 
     let removal = task.removal(&first_seen);
     // The wait for pods may have used up the time for a response.
     let now = Instant::now();
-    let answer_deadline = order.answer_deadline.max(now + order.deadline.saturating_duration_since(now) / 2);
-    let outcome = remove::remove(task.cluster, &removal, None, answer_deadline, order.deadline, || {}).await;
+    let response_deadline = order.response_deadline.max(now + order.deadline.saturating_duration_since(now) / 2);
+    let outcome = remove::remove(task.cluster, &removal, None, response_deadline, order.deadline, || {}).await;
     let mut attempt = delete::into_attempt(task, outcome);
     if let (Ok(_), Some(kept)) = (&attempt.result, &attempt.kept) {
         attempt.result = Err(not_deleted(subject, kept));
@@ -444,7 +455,7 @@ async fn revert_creation(task: &Task<'_>, written: Option<&Written>) -> Attempt 
     attempt
 }
 
-fn not_deleted(subject: &Subject<'_>, kept: &Kept) -> Verdict {
+fn not_deleted(subject: &Subject<'_>, kept: &KeepDecision) -> Verdict {
     let reason = if kept.shared_with.is_some() { Reason::OwnedByDesign } else { Reason::Cancelled };
     let text = format!("not rolled back, because {}", kept.about(&classify::name(subject)));
     Verdict::Refused(Failure { retryable: false, ..Failure::new(reason, text) })
@@ -454,16 +465,17 @@ fn refused(reason: Reason, text: String) -> Verdict {
     Verdict::Refused(Failure::new(reason, text))
 }
 
-async fn read(task: &Task<'_>, subject: &Subject<'_>) -> Result<Option<Bytes>, Verdict> {
-    let Task { cluster, order, resource, .. } = task;
-    match object::read::<Box<RawValue>>(cluster, subject, resource, "application/json", order.answer_deadline).await? {
-        Found::There(object) => Ok(Some(bytes(&object))),
-        Found::NotThere => Ok(None),
+async fn read(task: &ObjectTask<'_>, subject: &Subject<'_>) -> Result<Option<Bytes>, Verdict> {
+    let ObjectTask { cluster, order, resource, .. } = task;
+    match object::read::<Box<RawValue>>(cluster, subject, resource, "application/json", order.response_deadline).await?
+    {
+        ReadResult::There(object) => Ok(Some(bytes(&object))),
+        ReadResult::NotThere => Ok(None),
     }
 }
 
-async fn read_value(task: &Task<'_>, subject: &Subject<'_>) -> Result<Option<Value>, Verdict> {
-    Records { subject, ..task.records() }.read().await
+async fn read_value(task: &ObjectTask<'_>, subject: &Subject<'_>) -> Result<Option<Value>, Verdict> {
+    MetadataPatcher { subject, ..task.records() }.read().await
 }
 
 fn bytes(object: &RawValue) -> Bytes {

@@ -2,10 +2,10 @@
 
 use super::manifests::depends_on;
 use crate::{
-    kubernetes::objects::metadata::Records,
-    plan::{Direct, Plan, target::StepIx},
+    kubernetes::objects::metadata::MetadataPatcher,
+    plan::{DirectObject, Plan, target::StepIx},
     policy::{
-        ownership::tracking::{Tracking, User, address, user_key},
+        ownership::tracking::{SharingDesign, Tracking, address, user_key},
         responses::classify::{Subject, Verdict},
     },
     wire::Metadata,
@@ -13,18 +13,21 @@ use crate::{
 
 /// Records that a step uses an object of another design, as it was `read`. Reports whether that took a write.
 pub(super) async fn record_use(
-    records: &Records<'_>,
+    records: &MetadataPatcher<'_>,
     read: &Metadata,
-    (plan, step, object): (&Plan, StepIx, &Direct),
+    (plan, step, object): (&Plan, StepIx, &DirectObject),
     origin: &str,
 ) -> Result<bool, Verdict> {
     let Subject { api_version, kind, namespace, name, .. } = records.subject;
     let instance = records.instance;
     let address = address(api_version, kind, namespace, name);
-    let present = User::all(read, &address).find(|user| user.tracking.id == instance.id);
+    let present = SharingDesign::all(read, &address).find(|user| user.tracking.id == instance.id);
     let tracking = Tracking::new(instance, origin, address, present.as_ref().map(|user| &user.tracking));
-    let user =
-        User { tracking, component: plan.steps[step].id.clone(), depends_on: depends_on(plan, step, object).join(",") };
+    let user = SharingDesign {
+        tracking,
+        component: plan.steps[step].id.clone(),
+        depends_on: depends_on(plan, step, object).join(","),
+    };
     if present.as_ref() == Some(&user) && read.labels.contains_key(&user_key(&instance.id)) {
         return Ok(false);
     }

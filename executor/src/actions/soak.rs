@@ -10,15 +10,15 @@ use serde_json::Value;
 
 use super::{
     ObjectId,
-    status::{ObjectStatus, Status},
+    status::{ObjectStatus, StatusReader},
 };
 use crate::{
     kubernetes::objects::{
         diagnosis,
-        lease::list::Recorded,
-        listing::Unlisted,
-        object::{self, Found},
-        owners::{self, Owners},
+        lease::list::RecordedDeployment,
+        listing::ListError,
+        object::{self, ReadResult},
+        owners::{self, OwnerReader},
     },
     policy::{
         deletion::Live,
@@ -30,8 +30,8 @@ use crate::{
     },
     rollout::{
         outcome::{CONTAINER_LOG, with_last_words},
-        soak::{Object, Pod, Seen},
-        version::{Applied, Comparison, Version},
+        soak::{SoakObject, SoakObservation, SoakPod},
+        version::{AppliedVersion, Comparison, PlanObjects},
     },
     wire::Metadata,
 };
@@ -40,22 +40,22 @@ use crate::{
 const AT_ONCE: usize = 16;
 
 /// What the looks at one cluster search for, and what they remember.
-pub(crate) struct Watch {
-    recorded: Recorded,
-    version: Version,
+pub(crate) struct SoakWatch {
+    recorded: RecordedDeployment,
+    version: PlanObjects,
     /// The last comparison of each object by its uid, with the `resourceVersion` that it was made for.
     compared: HashMap<String, (String, Comparison)>,
     /// The uids of the pods that the last look has found ready, by namespace.
     ready: HashMap<String, HashSet<String>>,
 }
 
-impl Watch {
-    pub(crate) fn new(recorded: Recorded, version: Version) -> Self {
+impl SoakWatch {
+    pub(crate) fn new(recorded: RecordedDeployment, version: PlanObjects) -> Self {
         Self { recorded, version, compared: HashMap::new(), ready: HashMap::new() }
     }
 
     /// The error says what cannot be read now.
-    pub(crate) async fn look(&mut self, status: &Status<'_>) -> Result<Seen, String> {
+    pub(crate) async fn look(&mut self, status: &StatusReader<'_>) -> Result<SoakObservation, String> {
         let mut objects = status.of(&self.recorded).await.objects;
         objects.retain(|object| object.counts);
         self.compare(status, &objects).await?;
@@ -64,27 +64,27 @@ impl Watch {
         let parents: Vec<_> = with_spec.map(|found| &found.object).collect();
         let mut namespaces: BTreeSet<_> = parents.iter().map(|parent| parent.namespace.as_str()).collect();
         namespaces.remove("");
-        let mut seen = Seen::default();
+        let mut seen = SoakObservation::default();
         for namespace in namespaces {
             match pods_of(status, namespace, &parents).await {
                 Ok(mut pods) => {
                     self.add_evicted(status, namespace, &mut pods).await;
                     seen.pods.extend(pods);
                 }
-                Err(Unlisted::Forbidden(_)) => seen.closed_namespace = Some(namespace.to_owned()),
-                Err(failed @ Unlisted::Failed(_)) => return Err(failed.into()),
+                Err(ListError::Forbidden(_)) => seen.closed_namespace = Some(namespace.to_owned()),
+                Err(failed @ ListError::Failed(_)) => return Err(failed.into()),
             }
         }
         seen.objects = objects.into_iter().map(|found| self.object(found)).collect();
         Ok(seen)
     }
 
-    fn applied(&self, object: &ObjectId) -> Option<&Applied> {
+    fn applied(&self, object: &ObjectId) -> Option<&AppliedVersion> {
         self.version.find(&object.api_version, &object.kind, &object.namespace, &object.name)
     }
 
     /// Compares the objects that have changed since the last look with what was applied.
-    async fn compare(&mut self, status: &Status<'_>, objects: &[ObjectStatus]) -> Result<(), String> {
+    async fn compare(&mut self, status: &StatusReader<'_>, objects: &[ObjectStatus]) -> Result<(), String> {
         let mut reads = Vec::new();
         let mut outdated = Vec::new();
         for ObjectStatus { object, is_paused, .. } in objects.iter().filter(|found| !found.object.uid.is_empty()) {
@@ -110,7 +110,7 @@ impl Watch {
 
     /// Adds the pods that were ready at the last look, and have been evicted for their own limits since. A StatefulSet or DaemonSet
     /// deletes such a pod at once, so only an event tells.
-    async fn add_evicted(&mut self, status: &Status<'_>, namespace: &str, pods: &mut Vec<Pod>) {
+    async fn add_evicted(&mut self, status: &StatusReader<'_>, namespace: &str, pods: &mut Vec<SoakPod>) {
         let ready = pods.iter().filter(|pod| pod.health == PodHealth::Ready).map(|pod| pod.uid.clone()).collect();
         let mut lost = self.ready.remove(namespace).unwrap_or_default();
         lost.retain(|uid| !HashSet::contains(&ready, uid));
@@ -125,18 +125,23 @@ impl Watch {
             {
                 let name = format!("{namespace}/{name}");
                 pods.retain(|pod| pod.uid != uid);
-                pods.push(Pod { name, uid: uid.to_owned(), health: PodHealth::Evicted(message), ..Pod::default() });
+                pods.push(SoakPod {
+                    name,
+                    uid: uid.to_owned(),
+                    health: PodHealth::Evicted(message),
+                    ..SoakPod::default()
+                });
             }
         }
     }
 
-    fn object(&self, found: ObjectStatus) -> Object {
+    fn object(&self, found: ObjectStatus) -> SoakObject {
         let ObjectStatus { object, generation, health, readiness, cause, log, is_on_its_way, mut idle, .. } = found;
         if idle == Some(Idle::ScaledToZero) && self.applied(&object).is_none_or(|applied| applied.asks_for_no_pods) {
             idle = None;
         }
         let log = log.filter(|log| log.reason == CONTAINER_LOG);
-        Object {
+        SoakObject {
             label: format!("{} {}", object.kind, object.name),
             comparison: self.compared.get(&object.uid).map(|(_, comparison)| comparison.clone()),
             uid: object.uid,
@@ -150,25 +155,25 @@ impl Watch {
     }
 }
 
-async fn read(Status { cluster, deadline, .. }: &Status<'_>, id: &ObjectId) -> Result<Value, String> {
+async fn read(StatusReader { cluster, deadline, .. }: &StatusReader<'_>, id: &ObjectId) -> Result<Value, String> {
     let resource = owners::resource_of(cluster, &id.api_version, &id.kind, *deadline).await?;
     let subject = Subject::new(&cluster.name, &id.api_version, &id.kind, &id.namespace, &id.name);
     match object::read(cluster, &subject, &resource, "application/json", *deadline).await {
-        Ok(Found::There(object)) => Ok(object),
-        Ok(Found::NotThere) => Err(format!("{} {} has just been deleted", id.kind, id.name)),
+        Ok(ReadResult::There(object)) => Ok(object),
+        Ok(ReadResult::NotThere) => Err(format!("{} {} has just been deleted", id.kind, id.name)),
         Err(verdict) => Err(verdict.failure().message.clone()),
     }
 }
 
 /// Returns the pods of a namespace that belong to these objects. Of those that they own only through others, it returns the ones in
 /// trouble, since finding such an owner takes requests.
-async fn pods_of(status: &Status<'_>, namespace: &str, parents: &[&ObjectId]) -> Result<Vec<Pod>, Unlisted> {
+async fn pods_of(status: &StatusReader<'_>, namespace: &str, parents: &[&ObjectId]) -> Result<Vec<SoakPod>, ListError> {
     let uids: HashSet<_> = parents.iter().map(|parent| &parent.uid).collect();
     let judge = |owner: Live<'_>| {
         let uid = &owner.metadata.uid;
         if uids.contains(uid) { ControlFlow::Break(Some(uid.clone())) } else { ControlFlow::Continue(()) }
     };
-    let mut owners = Owners::new(status.cluster, status.deadline);
+    let mut owners = OwnerReader::new(status.cluster, status.deadline);
     let mut pods = Vec::new();
     for pod in status.cluster.pods(namespace, status.deadline).await?.iter() {
         let Some(health) = pod.health.clone() else { continue };
@@ -181,7 +186,7 @@ async fn pods_of(status: &Status<'_>, namespace: &str, parents: &[&ObjectId]) ->
         if parent == Ok(None) {
             continue;
         }
-        pods.push(Pod {
+        pods.push(SoakPod {
             name: format!("{namespace}/{}", metadata.name),
             uid: metadata.uid.clone(),
             restarts: pod.restarts,

@@ -17,10 +17,10 @@ use crate::{
     kubernetes::objects::{
         Cluster,
         diagnosis::Blamed,
-        lease::{Kinds, list::Recorded},
-        listing::{self, Kind, Unlisted},
+        lease::{Kinds, list::RecordedDeployment},
+        listing::{self, Kind, ListError},
         logs,
-        object::{self, Found, METADATA_ONLY},
+        object::{self, METADATA_ONLY, ReadResult},
         readiness, revisions,
     },
     mask::{OfDesign, Secrets, Unmasked},
@@ -29,7 +29,7 @@ use crate::{
         deletion::Live,
         deployment::{
             Deployment, health,
-            objects::{Object, Objects},
+            objects::{CompressedObjectList, RecordedObject},
         },
         diff::owners::FieldOwner,
         fields,
@@ -38,7 +38,7 @@ use crate::{
         readiness::{Idle, idleness},
         responses::{
             classify::Subject,
-            failure::{Cause, Reason, capped},
+            failure::{FailureCause, Reason, capped},
         },
     },
     wire::Metadata,
@@ -50,7 +50,7 @@ const AT_ONCE: usize = 16;
 const MOST_LOGS: usize = 32;
 
 /// Reads the objects of deployments on one cluster.
-pub(crate) struct Status<'a> {
+pub(crate) struct StatusReader<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) budget: &'a Budget,
     /// Namespaces to search if the credentials may not search all, and the record names none.
@@ -59,7 +59,7 @@ pub(crate) struct Status<'a> {
 }
 
 /// The status of one deployment.
-pub(crate) struct Report {
+pub(crate) struct StatusReport {
     pub(crate) health: Health,
     pub(crate) objects: Vec<ObjectStatus>,
     pub(crate) warnings: Vec<String>,
@@ -75,7 +75,7 @@ pub(crate) struct ObjectStatus {
     pub(crate) changed_by: Vec<(FieldOwner, Vec<String>)>,
     /// The cause until it is masked, with the secrets of the object itself.
     note: Option<(Unmasked, Secrets)>,
-    pub(crate) log: Option<Cause>,
+    pub(crate) log: Option<FailureCause>,
     /// The container whose log is still to be read.
     blamed: Option<Box<Blamed>>,
     /// Whether it counts for the health of the deployment.
@@ -89,7 +89,7 @@ pub(crate) struct ObjectStatus {
 
 /// The work on one kind.
 struct OfKind<'a> {
-    status: &'a Status<'a>,
+    status: &'a StatusReader<'a>,
     deployment: &'a Deployment,
     kind: Arc<Kind>,
     /// Whether its objects are ready once they are stored, so that their metadata is enough.
@@ -98,13 +98,13 @@ struct OfKind<'a> {
 
 /// What is judged of a CRD. Parsing its schemas would take longer than everything else.
 #[derive(Deserialize)]
-struct Definition {
+struct CrdStatusView {
     metadata: Value,
     #[serde(default)]
     status: Value,
 }
 
-impl Status<'_> {
+impl StatusReader<'_> {
     fn query<'a>(&'a self, design: &'a str, namespaces: &'a BTreeSet<String>) -> Query<'a> {
         let namespaces = if namespaces.is_empty() { self.fallback } else { namespaces };
         Query {
@@ -117,37 +117,39 @@ impl Status<'_> {
     }
 
     /// Searches all kinds for a design with one of these ids that has no Lease: the first release kept none.
-    pub(crate) async fn unrecorded(&self, ids: &[String]) -> Option<Recorded> {
+    pub(crate) async fn unrecorded(&self, ids: &[String]) -> Option<RecordedDeployment> {
         let (all, _) = listing::all_kinds(self.cluster, self.deadline).await;
         for id in ids {
             let query = self.query(id, self.fallback);
             let mut lists = Vec::new();
             for kind in &all {
                 let list = query.objects(kind, true, |_: &str| Some(()));
-                lists.push(async move { list.await.is_ok_and(|it| !it.kept.is_empty()).then_some(kind) }.boxed());
+                lists.push(
+                    async move { list.await.is_ok_and(|listed| !listed.kept.is_empty()).then_some(kind) }.boxed(),
+                );
             }
             let found: Vec<_> = stream::iter(lists).buffer_unordered(AT_ONCE).collect().await;
             let kinds: Kinds =
-                found.into_iter().flatten().map(|it| (it.api_version.as_str(), it.kind.as_str())).collect();
+                found.into_iter().flatten().map(|kind| (kind.api_version.as_str(), kind.kind.as_str())).collect();
             if kinds != Kinds::default() {
                 let deployment =
                     Deployment { design: id.clone(), state: DeploymentState::Unknown, ..Deployment::default() };
-                return Some(Recorded { deployment, kinds, in_progress: false });
+                return Some(RecordedDeployment { deployment, kinds, in_progress: false });
             }
         }
         None
     }
 
-    pub(crate) async fn of(&self, Recorded { deployment, kinds, .. }: &Recorded) -> Report {
-        let planned = deployment.objects.as_ref().and_then(Objects::unpack);
+    pub(crate) async fn of(&self, RecordedDeployment { deployment, kinds, .. }: &RecordedDeployment) -> StatusReport {
+        let planned = deployment.objects.as_ref().and_then(CompressedObjectList::unpack);
         // The objects of a kind are the same in every version.
-        let mut by_kind = BTreeMap::<_, (&str, Vec<&Object>)>::new();
-        for it in planned.iter().flatten() {
+        let mut by_kind = BTreeMap::<_, (&str, Vec<&RecordedObject>)>::new();
+        for object in planned.iter().flatten() {
             by_kind
-                .entry((group(&it.api_version), it.kind.as_str()))
-                .or_insert((&it.api_version, Vec::new()))
+                .entry((group(&object.api_version), object.kind.as_str()))
+                .or_insert((&object.api_version, Vec::new()))
                 .1
-                .push(it);
+                .push(object);
         }
         for (api_version, kind) in kinds.iter() {
             by_kind.entry((group(api_version), kind)).or_insert((api_version, Vec::new()));
@@ -173,8 +175,8 @@ impl Status<'_> {
             warnings.push(text.into());
         }
         self.explain(deployment, &mut objects).await;
-        all.extend(objects.iter().filter(|it| it.counts).map(|it| it.health));
-        Report { health: health::of_deployment(&all), objects, warnings }
+        all.extend(objects.iter().filter(|object| object.counts).map(|object| object.health));
+        StatusReport { health: health::of_deployment(&all), objects, warnings }
     }
 
     /// Returns the objects of a kind, and why there may be more. `planned` is `None` if it is not known what should be there.
@@ -182,17 +184,17 @@ impl Status<'_> {
         &self,
         deployment: &Deployment,
         name: (String, String),
-        planned: Option<Vec<&Object>>,
+        planned: Option<Vec<&RecordedObject>>,
     ) -> (Vec<ObjectStatus>, Option<String>) {
         let query = self.query(&deployment.design, &deployment.namespaces);
-        let unlisted = |why: Unlisted| {
+        let unlisted = |why: ListError| {
             Some(capped(&format!("there may be more objects of kind {}: {}", name.1, String::from(why))))
         };
         let kind = match query.served(&name).await {
             Ok(Some(kind)) => kind,
             unserved => {
                 let why = unserved.err();
-                let each = |object: &&Object| match &why {
+                let each = |object: &&RecordedObject| match &why {
                     Some(why) => ObjectStatus::unread(id(object, &object.namespace), String::from(why.clone()), true),
                     None if deployment.acknowledged.has(object) => {
                         ObjectStatus::acknowledged(id(object, &object.namespace))
@@ -204,15 +206,15 @@ impl Status<'_> {
         };
         let is_configuration = readiness::is_configuration(self.cluster, &kind);
         let of_kind = OfKind { status: self, deployment, kind: kind.clone(), is_configuration };
-        let namespace = |it: &Object| match (kind.resource.namespaced, it.namespace.as_str()) {
+        let namespace = |object: &RecordedObject| match (kind.resource.namespaced, object.namespace.as_str()) {
             (false, _) => String::new(),
             (true, "") => deployment.default_namespace().to_owned(),
             (true, named) => named.to_owned(),
         };
         let mut unseen: BTreeMap<_, _> =
-            planned.iter().flatten().map(|it| ((namespace(it), it.name.clone()), *it)).collect();
+            planned.iter().flatten().map(|object| ((namespace(object), object.name.clone()), *object)).collect();
         let listed = query.objects(&kind, is_configuration, |text: &str| of_kind.parse(text)).await;
-        let (listed, why) = listed.map_or_else(|why| (Vec::new(), Some(why)), |it| (it.kept, None));
+        let (listed, why) = listed.map_or_else(|why| (Vec::new(), Some(why)), |listed| (listed.kept, None));
         let mut reads = Vec::new();
         for object in listed {
             let metadata = Metadata::of(&object);
@@ -231,7 +233,7 @@ impl Status<'_> {
 
     /// Adds the causes and the logs. They are masked, since they may quote a value of any Secret of the design.
     async fn explain(&self, deployment: &Deployment, objects: &mut [ObjectStatus]) {
-        if objects.iter().all(|it| it.note.is_none()) {
+        if objects.iter().all(|object| object.note.is_none()) {
             return;
         }
         let design = OfDesign::default();
@@ -260,9 +262,9 @@ impl Status<'_> {
 
 impl OfKind<'_> {
     fn parse(&self, text: &str) -> Option<Value> {
-        let mut object = match kind::is_definition(&self.kind.api_version, &self.kind.kind) {
+        let mut object = match kind::is_crd(&self.kind.api_version, &self.kind.kind) {
             true => serde_json::from_str(text)
-                .map(|Definition { metadata, status }| json!({"metadata": metadata, "status": status}))
+                .map(|CrdStatusView { metadata, status }| json!({"metadata": metadata, "status": status}))
                 .ok()?,
             false => serde_json::from_str(text).ok().filter(Value::is_object)?,
         };
@@ -281,15 +283,15 @@ impl OfKind<'_> {
     }
 
     /// Reads an object that no list has shown; `None` if it is gone as planned.
-    async fn read(&self, planned: &Object, namespace: String) -> Option<ObjectStatus> {
-        let Status { cluster, deadline, .. } = self.status;
+    async fn read(&self, planned: &RecordedObject, namespace: String) -> Option<ObjectStatus> {
+        let StatusReader { cluster, deadline, .. } = self.status;
         let Kind { api_version, kind, resource } = &*self.kind;
         let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &planned.name);
         let accept = if self.is_configuration { METADATA_ONLY } else { "application/json" };
         Some(match object::read::<Value>(cluster, &subject, resource, accept, *deadline).await {
-            Ok(Found::There(object)) => self.judge(self.parse(&object.to_string())?, false).await,
-            Ok(Found::NotThere) if planned.expires => return None,
-            Ok(Found::NotThere) => ObjectStatus::missing(id(planned, &namespace), "it does not exist"),
+            Ok(ReadResult::There(object)) => self.judge(self.parse(&object.to_string())?, false).await,
+            Ok(ReadResult::NotThere) if planned.expires => return None,
+            Ok(ReadResult::NotThere) => ObjectStatus::missing(id(planned, &namespace), "it does not exist"),
             Err(verdict) if verdict.failure().reason == Reason::Forbidden => ObjectStatus::unread(
                 id(planned, &namespace),
                 "the credentials may not read it".into(),
@@ -300,7 +302,7 @@ impl OfKind<'_> {
     }
 
     async fn judge(&self, object: Value, left_over: bool) -> ObjectStatus {
-        let Status { cluster, deadline, .. } = self.status;
+        let StatusReader { cluster, deadline, .. } = self.status;
         let Kind { api_version, kind, resource } = &*self.kind;
         let Metadata { name, namespace, uid, resource_version, deletion_timestamp, .. } = Metadata::of(&object);
         let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &name);
@@ -310,7 +312,7 @@ impl OfKind<'_> {
         {
             report = of_restarts;
         }
-        let readiness::Report { mut readiness, mut note, blamed, is_on_its_way } = report;
+        let readiness::ReadinessReport { mut readiness, mut note, blamed, is_on_its_way } = report;
         if deletion_timestamp.is_some() && readiness == Readiness::Ready {
             readiness = Readiness::Progressing;
             note = Some("it is being deleted".into());
@@ -382,8 +384,8 @@ impl ObjectStatus {
     }
 }
 
-fn id(planned: &Object, namespace: &str) -> ObjectId {
-    let Object { api_version, kind, name, .. } = planned.clone();
+fn id(planned: &RecordedObject, namespace: &str) -> ObjectId {
+    let RecordedObject { api_version, kind, name, .. } = planned.clone();
     ObjectId {
         api_version,
         kind,

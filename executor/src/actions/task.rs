@@ -8,9 +8,9 @@ use switchyard_proto::v1::Evidence;
 use tokio::sync::OnceCell;
 
 use super::{
-    Done, ObjectId, Order,
+    AttemptRequest, ObjectId, UnitSuccess,
     context::Context,
-    inventory::{Inventory, Seen, Signs, deadline_of},
+    inventory::{Inventory, InventoryObject, Signs, deadline_of},
     manifests::is_labelled,
 };
 use crate::{
@@ -18,10 +18,10 @@ use crate::{
         client::discovery::Resource,
         objects::{
             Change, Cluster,
-            apply::{Applied, Patch},
+            apply::{AppliedObject, Patch},
             look_back::LookBack,
-            metadata::Records,
-            object::{self, Found, METADATA_ONLY},
+            metadata::MetadataPatcher,
+            object::{self, METADATA_ONLY, ReadResult},
             remove::Removal,
         },
     },
@@ -31,41 +31,41 @@ use crate::{
         target::{ClusterIx, StepIx},
     },
     policy::{
-        fields::{self, Policy, ignore, others::Taken},
+        fields::{self, Policy, ignore, others::TakeoverManagers},
         ownership::{self, is_of_a_design, tracking::Tracking},
         responses::{
             classify::{self, Subject, Verdict},
             failure::Failure,
         },
-        write::{self, Treatment},
+        write::{self, WriteTreatment},
     },
     wire::{Bare, Metadata},
 };
 
 /// One attempt at an object on a cluster.
-pub(super) struct Task<'a> {
+pub(super) struct ObjectTask<'a> {
     pub(super) cx: &'a Context,
     pub(super) inventory: &'a Inventory,
     pub(super) cluster: &'a Cluster,
     pub(super) at: ClusterIx,
-    pub(super) object: &'a plan::Direct,
-    pub(super) order: &'a Order,
+    pub(super) object: &'a plan::DirectObject,
+    pub(super) order: &'a AttemptRequest,
     pub(super) subject: Subject<'a>,
     pub(super) resource: Resource,
     pub(super) policy: Policy,
-    /// The object as JSON, as it is sent. [`Task::manifest`] prepares it, which an object that is left as it is never needs.
+    /// The object as JSON, as it is sent. [`ObjectTask::manifest`] prepares it, which an object that is left as it is never needs.
     pub(super) manifest: OnceCell<Bytes>,
     /// What is sent instead, once the API server has refused nulls in the manifest.
     pub(super) without_nulls: Mutex<Option<Bytes>>,
     /// The object before the write, if a list has shown it.
-    pub(super) seen: Option<&'a Seen>,
+    pub(super) seen: Option<&'a InventoryObject>,
     /// The design's tracking annotation before the write, if the object has one and that is known.
     pub(super) tracking: Option<Tracking>,
     /// What the object looked like before the write, if a list or a read has shown it.
     pub(super) signs: Option<Signs>,
 }
 
-impl<'a> Task<'a> {
+impl<'a> ObjectTask<'a> {
     pub(super) fn unit(&self) -> (StepIx, ClusterIx) {
         (self.order.step, self.at)
     }
@@ -83,7 +83,7 @@ impl<'a> Task<'a> {
         self.cx.is_of_an_adapter(self.order)
     }
 
-    pub(super) fn taken(&self) -> Taken<'a> {
+    pub(super) fn taken(&self) -> TakeoverManagers<'a> {
         self.cx.taken(&self.object.head)
     }
 
@@ -102,12 +102,12 @@ impl<'a> Task<'a> {
     }
 
     /// Returns what a write does with the object, by who owns it.
-    pub(super) fn treatment<'m>(&self, metadata: &'m Metadata) -> Treatment<'m> {
+    pub(super) fn treatment<'m>(&self, metadata: &'m Metadata) -> WriteTreatment<'m> {
         write::treatment(self.cx.state.instance.owner_of_planned(metadata), self.options().existing, &self.object.head)
     }
 
     /// Returns the object as listed. The first task on a cluster takes the lists.
-    pub(super) async fn listed(&self) -> Option<&'a Seen> {
+    pub(super) async fn listed(&self) -> Option<&'a InventoryObject> {
         if self.is_of_an_adapter() {
             return None;
         }
@@ -115,7 +115,7 @@ impl<'a> Task<'a> {
     }
 
     /// Returns the object as listed, if that proves it to be as planned and the run does not write such objects.
-    pub(super) fn proven(&self) -> Option<&'a Seen> {
+    pub(super) fn proven(&self) -> Option<&'a InventoryObject> {
         self.seen.filter(|seen| seen.is_proven && !self.options().write_always)
     }
 
@@ -182,7 +182,7 @@ impl<'a> Task<'a> {
             let stamp = if self.is_of_an_adapter() { None } else { cx.manifests.stamp(order.step, object) };
             let Some(stamp) = stamp else { return object.manifest.clone() };
             let tracking = is_labelled(object).then(|| self.wanted_tracking().to_string());
-            let schema = cx.manifests.schema((object, self.at), cluster, order.answer_deadline).await;
+            let schema = cx.manifests.schema((object, self.at), cluster, order.response_deadline).await;
             stamp.tracked(schema, tracking.as_deref()).manifest
         };
         self.manifest.get_or_init(prepare).await.clone()
@@ -206,9 +206,9 @@ impl<'a> Task<'a> {
         }
     }
 
-    pub(super) fn records(&self) -> Records<'_> {
+    pub(super) fn records(&self) -> MetadataPatcher<'_> {
         let Self { cx, cluster, subject, resource, order, .. } = self;
-        Records { cluster, subject, resource, instance: &cx.state.instance, deadline: order.answer_deadline }
+        MetadataPatcher { cluster, subject, resource, instance: &cx.state.instance, deadline: order.response_deadline }
     }
 
     /// Reads the object; `None` if it does not exist.
@@ -219,9 +219,9 @@ impl<'a> Task<'a> {
     /// Reads only the object's metadata; `None` if it does not exist.
     pub(super) async fn read_metadata(&self) -> Result<Option<Metadata>, Verdict> {
         let Self { cluster, order, subject, resource, .. } = self;
-        match object::read::<Bare>(cluster, subject, resource, METADATA_ONLY, order.answer_deadline).await? {
-            Found::There(Bare { metadata }) => Ok(Some(metadata)),
-            Found::NotThere => Ok(None),
+        match object::read::<Bare>(cluster, subject, resource, METADATA_ONLY, order.response_deadline).await? {
+            ReadResult::There(Bare { metadata }) => Ok(Some(metadata)),
+            ReadResult::NotThere => Ok(None),
         }
     }
 
@@ -247,7 +247,7 @@ impl<'a> Task<'a> {
 }
 
 /// Returns the success of a step whose object is now as `applied` says.
-pub(super) fn done(subject: &Subject<'_>, applied: Applied, evidence: Evidence) -> Done {
+pub(super) fn done(subject: &Subject<'_>, applied: AppliedObject, evidence: Evidence) -> UnitSuccess {
     let object = ObjectId {
         api_version: subject.api_version.to_owned(),
         kind: subject.kind.to_owned(),
@@ -256,25 +256,25 @@ pub(super) fn done(subject: &Subject<'_>, applied: Applied, evidence: Evidence) 
         uid: applied.uid,
         resource_version: applied.resource_version,
     };
-    Done { evidence, ..Done::new(applied.change.into(), Some(object)) }
+    UnitSuccess { evidence, ..UnitSuccess::new(applied.change.into(), Some(object)) }
 }
 
 /// Returns the success of a removal that found nothing.
-pub(super) fn absent(subject: &Subject<'_>) -> Done {
-    done(subject, Applied { change: Change::Absent, ..Applied::default() }, Evidence::Read)
+pub(super) fn absent(subject: &Subject<'_>) -> UnitSuccess {
+    done(subject, AppliedObject { change: Change::Absent, ..AppliedObject::default() }, Evidence::Read)
 }
 
 /// Returns an object that was read and not written.
-pub(super) fn unchanged(Metadata { namespace, uid, resource_version, .. }: Metadata) -> Applied {
-    Applied { change: Change::Unchanged, namespace, uid, resource_version, ..Applied::default() }
+pub(super) fn unchanged(Metadata { namespace, uid, resource_version, .. }: Metadata) -> AppliedObject {
+    AppliedObject { change: Change::Unchanged, namespace, uid, resource_version, ..AppliedObject::default() }
 }
 
 /// Decides what a refusal means after an attempt whose response was lost, given what a read showed of that attempt.
-pub(super) fn after_lost_response(seen: LookBack, refused: Failure) -> Result<Applied, Verdict> {
+pub(super) fn after_lost_response(seen: LookBack, refused: Failure) -> Result<AppliedObject, Verdict> {
     match seen {
         LookBack::Done(applied) => Ok(applied),
         LookBack::NotDone => Err(Verdict::Refused(refused)),
-        LookBack::Unknown => Err(classify::in_doubt(refused)),
+        LookBack::Unknown => Err(classify::indeterminate(refused)),
     }
 }
 

@@ -10,26 +10,26 @@ use switchyard_proto::{
 use tokio::time::{Duration, Instant, sleep};
 
 use super::{
-    Done, Ready,
+    Ready, UnitSuccess,
     context::Context,
-    inventory::{Inventory, Seen},
+    inventory::{Inventory, InventoryObject},
     output::{AskedFor, Output},
-    sightings::Sighting,
-    task::{Task, done},
+    ready_observations::ReadyObservation,
+    task::{ObjectTask, done},
 };
 use crate::{
     kubernetes::objects::{
         Change,
-        apply::Applied,
-        definition, diagnosis,
+        apply::AppliedObject,
+        crd, diagnosis,
         look_back::{self, Dated},
-        readiness::{self, Awaited, Report},
+        readiness::{self, ReadinessReport, ReadinessTarget},
     },
     mask::Secrets,
     plan::target::{ClusterIx, StepIx},
     policy::{
         fields::Policy,
-        readiness::{Written, restarts},
+        readiness::{AwaitedWrite, restarts},
         responses::classify::Verdict,
     },
 };
@@ -40,17 +40,17 @@ const TO_OBSERVE: Duration = Duration::from_secs(2);
 /// Waits until a CRD is served and, if the plan asks for that, until any other object is ready. Returns the step's success.
 /// `shared_with` is the other design that the object belongs to.
 pub(super) async fn conclude(
-    task: &Task<'_>,
-    applied: Applied,
+    task: &ObjectTask<'_>,
+    applied: AppliedObject,
     evidence: Evidence,
     shared_with: Option<&str>,
-) -> Result<Done, Verdict> {
+) -> Result<UnitSuccess, Verdict> {
     let waits = task.options().wait_until_ready;
     if waits {
         let changed = (applied.change != Change::Unchanged).then(Instant::now);
         task.cx.changed.lock().expect("nothing panics while it holds the lock").insert(task.unit(), changed);
     }
-    let readiness = if task.object.head.is_definition() {
+    let readiness = if task.object.head.is_crd() {
         Box::pin(until_served(task, evidence)).await?;
         waits.then(Ready::served)
     } else if waits {
@@ -58,45 +58,45 @@ pub(super) async fn conclude(
     } else {
         None
     };
-    Ok(Done { readiness, ..done(&task.subject, applied, evidence) })
+    Ok(UnitSuccess { readiness, ..done(&task.subject, applied, evidence) })
 }
 
-async fn until_served(task: &Task<'_>, evidence: Evidence) -> Result<(), Verdict> {
-    let Task { cluster, object, order, subject, .. } = task;
+async fn until_served(task: &ObjectTask<'_>, evidence: Evidence) -> Result<(), Verdict> {
+    let ObjectTask { cluster, object, order, subject, .. } = task;
     // The list has shown the conditions of an unchanged CRD, and reading it again would take as long as the list. One
     // that is create-only is left without checking that the list is still current.
     let listed = task.seen.filter(|seen| seen.is_proven && evidence == Evidence::Listed && !task.policy.is_create_only);
     if let Some(crd) = listed.and_then(|seen| seen.crd.as_ref())
-        && definition::is_served(cluster, crd, order.answer_deadline).await
+        && crd::is_served(cluster, crd, order.response_deadline).await
     {
         return Ok(());
     }
     order.progress.written();
-    definition::served(cluster, subject.api_version, subject.name, &object.manifest, &order.stop, order.deadline).await
+    crd::served(cluster, subject.api_version, subject.name, &object.manifest, &order.stop, order.deadline).await
 }
 
 /// Waits until the object, which is of the design `design_id` if of any, is ready.
-async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Ready {
-    let Task { cx, cluster, order, subject, .. } = task;
+async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: &str) -> Ready {
+    let ObjectTask { cx, cluster, order, subject, .. } = task;
     order.progress.written();
     let secrets = || Secrets::around(&task.object.manifest, &cx.secrets);
-    let masked = |report: Report| {
+    let masked = |report: ReadinessReport| {
         let secrets = if report.note.is_some() { secrets() } else { Secrets::default() };
         Ready::masked(report, &secrets)
     };
-    let mut written = Written {
+    let mut written = AwaitedWrite {
         object: serde_json::from_slice(&applied.body).ok(),
-        listed: task.inventory.seen_before(task.unit()).and_then(Seen::object),
+        listed: task.inventory.seen_before(task.unit()).and_then(InventoryObject::object),
         // An attempt whose response was lost may have made the change.
         is_unchanged: applied.change == Change::Unchanged && order.lost_since.is_none(),
     };
     let began = Instant::now();
     let keeps_spec = written.keeps_spec();
     let unit = (order.step, order.target);
-    if applied.change == Change::Unchanged && !applied.only_records && cx.earlier.in_doubt.contains(&unit) {
+    if applied.change == Change::Unchanged && !applied.only_records && cx.earlier.indeterminate.contains(&unit) {
         Box::pin(include_earlier_owners(task, &mut written)).await;
     }
-    let awaited = Awaited {
+    let awaited = ReadinessTarget {
         report: &|report| order.progress.waiting(masked(report)),
         subject: subject.clone(),
         resource: &task.resource,
@@ -108,7 +108,7 @@ async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Rea
         extension: cx.plan.extension(),
     };
     let lacks_probe = awaited.written.object.as_ref().is_some_and(restarts::lacks_probe);
-    let Written { object, listed, .. } = &awaited.written;
+    let AwaitedWrite { object, listed, .. } = &awaited.written;
     let job = if subject.kind == "Job" { object.as_ref().or(listed.as_ref()).cloned() } else { None };
     let wait = readiness::until_ready(cluster, awaited, &order.stop, order.deadline);
     let report = match &job {
@@ -123,16 +123,17 @@ async fn until_ready(task: &Task<'_>, applied: &Applied, design_id: &str) -> Rea
     let is_reported = report.readiness != Readiness::Ready;
     // An object whose status never tells would only make the look after a rollback wait in vain.
     let is_over = report.readiness == Readiness::Unknown || (is_reported && cx.state.is_rolling_back());
-    if !is_over && readiness::may_relapse(cluster, subject, &task.resource) {
+    if !is_over && readiness::may_lose_readiness(cluster, subject, &task.resource) {
         let changed = (!keeps_spec).then_some(began);
-        cx.sightings.note(task.unit(), Sighting { ready: Instant::now(), changed, lacks_probe, is_reported });
+        cx.ready_observations
+            .note(task.unit(), ReadyObservation { ready: Instant::now(), changed, lacks_probe, is_reported });
     }
     Ready::with_log(cluster, report, secrets, &order.stop).await
 }
 
 /// Returns a warning if a StatefulSet was changed, and will never replace a pod of its former version. A run that does not wait would
 /// otherwise seem to have repaired it.
-pub(super) async fn stuck_pod(task: &Task<'_>, applied: &Applied) -> Option<String> {
+pub(super) async fn stuck_pod(task: &ObjectTask<'_>, applied: &AppliedObject) -> Option<String> {
     if applied.change != Change::Configured
         || (task.subject.api_version, task.subject.kind) != ("apps/v1", "StatefulSet")
     {
@@ -152,23 +153,28 @@ pub(super) async fn stuck_pod(task: &Task<'_>, applied: &Applied) -> Option<Stri
 }
 
 /// Returns why an object that a comparison has found as planned is not ready, if the plan would wait for it.
-pub(super) async fn not_ready(task: &Task<'_>, object: impl FnOnce() -> Option<Value>) -> Option<String> {
+pub(super) async fn not_ready(task: &ObjectTask<'_>, object: impl FnOnce() -> Option<Value>) -> Option<String> {
     let object = task.options().wait_until_ready.then(object)??;
-    let now =
-        readiness::of_status(task.cluster, (&task.subject, &task.resource), &object, "now", task.order.answer_deadline);
-    let Report { readiness, note, .. } = Box::pin(now).await;
+    let now = readiness::of_status(
+        task.cluster,
+        (&task.subject, &task.resource),
+        &object,
+        "now",
+        task.order.response_deadline,
+    );
+    let ReadinessReport { readiness, note, .. } = Box::pin(now).await;
     note.filter(|_| readiness != Readiness::Ready).map(|note| task.secrets(&object).render(&note))
 }
 
 /// Corrects what is known of an object that was found as planned, if an earlier owner of the run may have written it. Its status
 /// may then be from before that write, and so may not count.
-async fn include_earlier_owners(task: &Task<'_>, written: &mut Written) {
-    let Task { cx, cluster, order, subject, resource, .. } = task;
+async fn include_earlier_owners(task: &ObjectTask<'_>, written: &mut AwaitedWrite) {
+    let ObjectTask { cx, cluster, order, subject, resource, .. } = task;
     // Without a generation, or in its first, an object has no status about an earlier one.
-    if written.object.as_ref().is_some_and(|it| it["metadata"]["generation"].as_i64() <= Some(1)) {
+    if written.object.as_ref().is_some_and(|object| object["metadata"]["generation"].as_i64() <= Some(1)) {
         return;
     }
-    let former = cx.earlier.formers.get(&(order.step, order.target)).and_then(|it| it.object.as_ref());
+    let former = cx.earlier.formers.get(&(order.step, order.target)).and_then(|former| former.object.as_ref());
     let age = cx.earlier.age(SystemTime::now());
     if former.is_some()
         || !matches!(look_back::dated(cluster, subject, resource, &cx.manager, age).await, Dated::Before)
@@ -199,7 +205,7 @@ pub(super) fn last_other_change(
         } else if step.clusters().contains(&at) {
             let is_create_only =
                 || step.object_on(at).is_some_and(|object| Policy::of(&object.manifest).is_create_only);
-            let stays = |seen: &Seen| seen.is_proven || seen.signs.is_paused || is_create_only();
+            let stays = |seen: &InventoryObject| seen.is_proven || seen.signs.is_paused || is_create_only();
             let expected = || (!inventory.seen_before((ix, at)).is_some_and(stays)).then_some(assumed);
             last = last.max(changed.get(&(ix, at)).copied().unwrap_or_else(expected));
         }

@@ -15,8 +15,8 @@ use crate::{
         prometheus,
         webhook::{self, Webhook},
     },
-    engine::history::{History, Role},
-    policy::readiness::Rules,
+    engine::history::{History, ProgramKind},
+    policy::readiness::HealthRules,
     rollout::notice,
     store::{self, Store},
 };
@@ -95,17 +95,17 @@ pub(crate) fn helm(program: Option<PathBuf>) -> Result<Helm, program::Error> {
 }
 
 /// Returns the shipped health rules, with those of the file at `path` if there is one.
-pub(crate) fn health_rules(path: Option<&Path>) -> Result<Rules, program::Error> {
-    let Some(path) = path else { return Ok(Rules::default()) };
+pub(crate) fn health_rules(path: Option<&Path>) -> Result<HealthRules, program::Error> {
+    let Some(path) = path else { return Ok(HealthRules::default()) };
     let text = file::text(path).map_err(|error| format!("it cannot be read: {error}"));
-    text.and_then(|text| Rules::parse(&text))
+    text.and_then(|text| HealthRules::parse(&text))
         .map_err(|why| program::Error::usage(format!("--health-rules {}: {why}", path.display())))
 }
 
 /// Returns the Prometheus servers of `file`, if there is one.
 pub(crate) fn prometheus(
     file: Option<&Path>,
-    unlisted: prometheus::Unlisted,
+    unlisted: prometheus::UnlistedUrlPolicy,
 ) -> Result<prometheus::Servers, program::Error> {
     prometheus::Servers::read(file, unlisted).map_err(|why| {
         program::Error::usage(format!("--prometheus-config {}: {why}", file.unwrap_or(Path::new("")).display()))
@@ -124,7 +124,7 @@ pub(crate) async fn history(
     url: Option<&str>,
     key_file: Option<&Path>,
     retention: Duration,
-    role: Role,
+    role: ProgramKind,
     webhooks: Vec<Webhook>,
 ) -> Result<Option<History>, StartError> {
     let Some(url) = url.filter(|url| *url != "none") else {

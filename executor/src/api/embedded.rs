@@ -28,19 +28,19 @@ use crate::{
         adapter::{Adapters, allow::AddressPattern},
         addresses::Reach,
         helm,
-        prometheus::Unlisted,
+        prometheus::UnlistedUrlPolicy,
     },
     engine::{
         self, Engine,
         callers::Callers,
-        history::Role,
-        preflight::{self, Ahead},
+        history::ProgramKind,
+        preflight::{self, EarlyPreflight},
         rollouts::Rollouts,
     },
     kubernetes::client::{
-        access::{Access, Source},
-        kept::Runs,
-        plugin::User,
+        access::{Access, AccessSource},
+        kept::ConnectionUse,
+        plugin::PluginUser,
     },
 };
 
@@ -81,7 +81,7 @@ pub struct Settings {
 /// An executor in this process. End it with [`finish`](Self::finish).
 pub struct Embedded {
     engine: Arc<Engine>,
-    ahead: Arc<Ahead>,
+    ahead: Arc<EarlyPreflight>,
     /// `None` without a store.
     rollouts: Option<Arc<Rollouts>>,
     routes: Routes,
@@ -143,7 +143,7 @@ impl Embedded {
         let lock_namespace = config::namespace(&lock_namespace)
             .map_err(|why| program::Error::usage(format!("--lock-namespace {lock_namespace}: {why}")))?;
         let tls = config::adapter_tls(adapter_ca.as_deref(), None)?;
-        let user = if interactive { User::AtTerminal } else { User::Local };
+        let user = if interactive { PluginUser::AtTerminal } else { PluginUser::Local };
         let access = Access::of_user(kubeconfig.as_deref(), user)
             .map_err(|error| program::Error::usage(format!("{}: {error}", kubeconfig.unwrap_or_default().display())))?;
         let default_objects =
@@ -154,7 +154,7 @@ impl Embedded {
             adapters: Adapters::new(tls, adapter_allow.clone(), Reach::All),
             adapter_allow,
             helm: config::helm(helm)?,
-            prometheus: config::prometheus(prometheus_config.as_deref(), Unlisted::Allowed)?,
+            prometheus: config::prometheus(prometheus_config.as_deref(), UnlistedUrlPolicy::Allowed)?,
             rules: config::health_rules(health_rules.as_deref())?,
             default_objects: default_objects.collect(),
             lock_namespace: (run_lock == RunLock::Lease).then_some(lock_namespace),
@@ -163,8 +163,14 @@ impl Embedded {
             budget: Budget::new(MAX_HELD_BYTES.bytes()),
             shutdown: Shutdown::new(),
             grace: std::time::Duration::ZERO,
-            history: config::history(store.as_deref(), store_key_file.as_deref(), retention, Role::Command, webhooks)
-                .await?,
+            history: config::history(
+                store.as_deref(),
+                store_key_file.as_deref(),
+                retention,
+                ProgramKind::Command,
+                webhooks,
+            )
+            .await?,
             callers: Callers::default(),
         });
         // In the background, because the folder for temporary files can be large.
@@ -173,8 +179,8 @@ impl Embedded {
         let timeout = duration(config::PLAN_TIMEOUT).expect("the default is valid");
         let limits = (Arc::new(grpc::Incoming::new(engine.clone(), max_bytes, timeout)), max_bytes);
         let rollouts = Rollouts::open(&engine);
-        let rollout_service = grpc::Rollouts::server(engine.clone(), rollouts.clone(), limits.clone());
-        let ahead = Arc::<Ahead>::default();
+        let rollout_service = grpc::RolloutsApi::server(engine.clone(), rollouts.clone(), limits.clone());
+        let ahead = Arc::<EarlyPreflight>::default();
         let deployments = grpc::Deployments::server(engine.clone(), max_bytes, max_bytes);
         // `finish` does not wait for streams: its caller may hold one that it no longer reads.
         let routes = Routes::new(grpc::Executor::server(engine.clone(), ahead.clone(), limits, TaskTracker::new()))
@@ -201,19 +207,19 @@ impl Embedded {
     /// After [`connect`](Self::connect), begins to list the CRDs that a design has on these contexts, for the next run.
     #[doc(hidden)]
     pub fn list_crds(&self, design_id: &str, contexts: &[String]) {
-        self.ahead.list_definitions(design_id, contexts);
+        self.ahead.list_crds(design_id, contexts);
     }
 
     /// Has all later runs share one connection to each context. None of them may write.
     #[doc(hidden)]
     pub fn keep_connections(&self) {
-        self.engine.kept_connections.begin(Runs::OnlyRead);
+        self.engine.kept_connections.begin(ConnectionUse::OnlyRead);
     }
 
     /// Does the same for runs that may write.
     #[doc(hidden)]
     pub fn keep_connections_for_writes(&self) {
-        self.engine.kept_connections.begin(Runs::MayWrite);
+        self.engine.kept_connections.begin(ConnectionUse::MayWrite);
     }
 
     /// Reports whether a context gets its credentials from an exec plugin, which may ask a person to log in.
@@ -230,8 +236,8 @@ impl Embedded {
     #[doc(hidden)]
     pub async fn client(&self, context: &str) -> Result<kube::Client, String> {
         let id = uuid::Uuid::new_v4().to_string();
-        let connection = preflight::check(&self.engine, (context, &Source::Name), &id, None, false).await;
-        connection.map(|it| it.watching()).map_err(|error| error.to_string())
+        let connection = preflight::check(&self.engine, (context, &AccessSource::Name), &id, None, false).await;
+        connection.map(|connection| connection.watching()).map_err(|error| error.to_string())
     }
 
     /// Returns the names of all contexts.

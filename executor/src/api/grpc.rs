@@ -8,4 +8,4 @@ mod rollouts;
 mod service;
 mod session;
 
-pub(crate) use self::{deployments::Deployments, incoming::Incoming, rollouts::Rollouts, service::Executor};
+pub(crate) use self::{deployments::Deployments, incoming::Incoming, rollouts::RolloutsApi, service::Executor};

@@ -17,8 +17,8 @@ use super::{
     grpc,
 };
 use crate::{
-    clients::{adapter::Adapters, addresses::Reach, helm, prometheus::Unlisted},
-    engine::{self, callers::Callers, history::Role, rollouts::Rollouts},
+    clients::{adapter::Adapters, addresses::Reach, helm, prometheus::UnlistedUrlPolicy},
+    engine::{self, callers::Callers, history::ProgramKind, rollouts::Rollouts},
     kubernetes::client::access::Access,
 };
 
@@ -133,10 +133,10 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     }
     let helm = config::helm(helm)?;
     let rules = config::health_rules(health_rules.as_deref())?;
-    let prometheus = config::prometheus(prometheus_config.as_deref(), Unlisted::Refused)?;
+    let prometheus = config::prometheus(prometheus_config.as_deref(), UnlistedUrlPolicy::Refused)?;
     let webhooks = config::webhooks(webhooks.as_deref())?;
     let url = store.as_ref().map(|url| url.0.as_str());
-    let mut history = config::history(url, store_key_file.as_deref(), retention, Role::Server, webhooks).await?;
+    let mut history = config::history(url, store_key_file.as_deref(), retention, ProgramKind::Server, webhooks).await?;
     if let Some(history) = &mut history {
         history.restored_at = restored_at;
     }
@@ -171,7 +171,7 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     let tasks = engine.tasks.clone();
     let server =
         server.add(grpc::Deployments::server(engine.clone(), serve.max_message_bytes(), max_plan_bytes.bytes()));
-    let server = server.add(grpc::Rollouts::server(engine.clone(), Rollouts::open(&engine), limits.clone()));
+    let server = server.add(grpc::RolloutsApi::server(engine.clone(), Rollouts::open(&engine), limits.clone()));
     let service = grpc::Executor::server(engine.clone(), Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
     let drained = server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;

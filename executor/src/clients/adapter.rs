@@ -5,10 +5,10 @@
 //! in line, and the answer is only half of the verdict. The other half is a check of the clusters, in
 //! `actions::adapter`.
 
-mod answer;
 mod dial;
 mod greeting;
 pub(crate) mod oam;
+mod response;
 
 use std::{
     collections::BTreeMap,
@@ -55,7 +55,7 @@ const RUN_ID: &str = "switchyard-run-id";
 const STEP_ID: &str = "switchyard-step-id";
 
 /// Request to an adapter.
-pub(crate) struct Call<'a> {
+pub(crate) struct AdapterCall<'a> {
     pub(crate) protocol: AdapterProtocol,
     pub(crate) removes: bool,
     /// The component in the design's own shape, as JSON.
@@ -129,18 +129,18 @@ pub(crate) struct Adapters {
     allowed: Vec<AddressPattern>,
     /// Addresses that all other adapters may have.
     reach: Reach,
-    known: Mutex<Known>,
+    known: Mutex<AdapterCache>,
 }
 
 #[derive(Default)]
-struct Known {
+struct AdapterCache {
     /// By address.
     adapters: BTreeMap<String, Arc<Adapter>>,
     /// By place: addresses that are spelled differently and mean one adapter share one turn.
     turns: BTreeMap<String, Arc<tokio::sync::Mutex<Unfinished>>>,
 }
 
-impl Known {
+impl AdapterCache {
     /// Forgets the adapters that nobody uses and that need no pause.
     fn forget(&mut self) {
         let rests = |adapter: &Adapter| {
@@ -171,7 +171,7 @@ pub(crate) struct Adapter {
 }
 
 /// The right to call an adapter, for as long as it is held.
-pub(crate) struct Turn<'a> {
+pub(crate) struct AdapterGuard<'a> {
     adapter: &'a Adapter,
     turn: tokio::sync::OwnedMutexGuard<Unfinished>,
     /// Warning for the caller beside the answer.
@@ -206,7 +206,7 @@ impl Adapters {
         if known.adapters.len() >= KNOWN && !known.adapters.contains_key(&address) {
             known.forget();
         }
-        let Known { adapters, turns } = &mut *known;
+        let AdapterCache { adapters, turns } = &mut *known;
         let adapter = adapters.entry(address.clone()).or_insert_with(|| {
             let named = self.allowed.iter().any(|pattern| pattern.matches(host, port));
             Arc::new(Adapter {
@@ -232,7 +232,7 @@ impl Adapter {
 
     /// Waits until the earlier calls have ended. The holder of the turn may make a call, and nobody else can meanwhile.
     /// `stop` ends the wait.
-    pub(crate) async fn turn(&self, deadline: Instant, stop: &CancellationToken) -> Result<Turn<'_>, Error> {
+    pub(crate) async fn turn(&self, deadline: Instant, stop: &CancellationToken) -> Result<AdapterGuard<'_>, Error> {
         let waited = tokio::select! {
             biased;
             waited = tokio::time::timeout_at(deadline, self.turn.clone().lock_owned()) => waited,
@@ -243,7 +243,7 @@ impl Adapter {
             Error::Busy { address: self.address.clone(), why }
         })?;
         let note = self.rest(&mut turn, deadline, stop).await?;
-        Ok(Turn { adapter: self, turn, note })
+        Ok(AdapterGuard { adapter: self, turn, note })
     }
 
     /// Gives an adapter time to finish a call that timed out (case 268). Returns a warning about that call.
@@ -276,19 +276,19 @@ impl Adapter {
     }
 
     /// Returns an error if the call must not be made any more.
-    fn unhindered(&self, call: &Call<'_>) -> Result<(), Error> {
+    fn unhindered(&self, call: &AdapterCall<'_>) -> Result<(), Error> {
         (call.hindrance)().map_or(Ok(()), |why| Err(self.stopped(why)))
     }
 
     /// Connects if necessary, and makes the call. Connecting takes time, so `hindrance` is checked again after it.
-    async fn attempt(&self, line: &mut Line, call: &Call<'_>) -> Result<Unmasked, Error> {
+    async fn attempt(&self, line: &mut Line, call: &AdapterCall<'_>) -> Result<Unmasked, Error> {
         self.unhindered(call)?;
         let channel = line.dial(self, call).await?;
         self.unhindered(call)?;
         self.ask(channel, call).await.map_err(|error| line.explain(self, error))
     }
 
-    async fn ask(&self, channel: Channel, call: &Call<'_>) -> Result<Unmasked, Error> {
+    async fn ask(&self, channel: Channel, call: &AdapterCall<'_>) -> Result<Unmasked, Error> {
         let provision = match call.protocol {
             AdapterProtocol::ProcessOam => false,
             AdapterProtocol::Provision => true,
@@ -306,7 +306,7 @@ impl Adapter {
             let sent = self.send("Provision", request, call, async |request| client.provision(request).await).await;
             match sent {
                 Ok(response) => return Ok(response.into_inner().message.into()),
-                Err(status) => match answer::judge(self, &status, call, call.deadline <= Instant::now()) {
+                Err(status) => match response::judge(self, &status, call, call.deadline <= Instant::now()) {
                     // Nothing was executed, so the other method may be tried.
                     Error::NotOffered { .. } if call.protocol != AdapterProtocol::Provision => {
                         self.only_process_oam.store(true, Ordering::Relaxed);
@@ -329,7 +329,7 @@ impl Adapter {
         let mut client = MeshServiceClient::new(channel);
         let sent = self.send("ProcessOAM", request, call, async |request| client.process_oam(request).await).await;
         sent.map(|response| response.into_inner().message.into()).map_err(|status| {
-            match answer::judge(self, &status, call, call.deadline <= Instant::now()) {
+            match response::judge(self, &status, call, call.deadline <= Instant::now()) {
                 Error::NotOffered { address, methods } if call.protocol == AdapterProtocol::ProcessOam => {
                     Error::NotOffered { address, methods }
                 }
@@ -356,7 +356,7 @@ impl Adapter {
         &self,
         method: &'static str,
         message: Q,
-        call: &Call<'_>,
+        call: &AdapterCall<'_>,
         send: impl AsyncFnOnce(Request<Q>) -> Result<tonic::Response<A>, Status>,
     ) -> Result<tonic::Response<A>, Status> {
         let span = tracing::info_span!(
@@ -384,23 +384,24 @@ impl Adapter {
         let left = call.deadline.saturating_duration_since(Instant::now());
         request.set_timeout(left);
         // The timeout of the request binds the peer; this one binds us, whatever the peer does (case 125).
-        let answer = tokio::time::timeout(left, send(request)).instrument(span.clone()).await;
-        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer within the time of the step")));
+        let response = tokio::time::timeout(left, send(request)).instrument(span.clone()).await;
+        let response =
+            response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer within the time of the step")));
         let late = call.deadline <= Instant::now();
-        let code = answer.as_ref().map_or_else(|status| answer::code(status, late), |_| Code::Ok);
+        let code = response.as_ref().map_or_else(|status| response::code(status, late), |_| Code::Ok);
         span.record(common::RPC_GRPC_STATUS_CODE, code as i32);
         // Finding out that the adapter does not implement Provision is not an error (facts 5.2).
         let is_expected =
             code == Code::Unimplemented && method == "Provision" && call.protocol != AdapterProtocol::Provision;
         let error = (code != Code::Ok && !is_expected).then(|| (code as i32).to_string());
         crate::telemetry::errors::call_ended(&span, error.as_deref());
-        answer
+        response
     }
 }
 
-impl Turn<'_> {
+impl AdapterGuard<'_> {
     /// Makes one call and ends the turn. Returns the adapter's own message.
-    pub(crate) async fn call(self, call: &Call<'_>) -> Result<Unmasked, Error> {
+    pub(crate) async fn call(self, call: &AdapterCall<'_>) -> Result<Unmasked, Error> {
         let Self { adapter, mut turn, .. } = self;
         let began = Instant::now();
         let mut line = adapter.line.lock().await;
@@ -412,14 +413,14 @@ impl Turn<'_> {
             line.close();
             result = adapter.attempt(&mut line, call).await;
         }
-        let has_no_answer = matches!(result, Err(Error::Lost { .. } | Error::Late { .. }));
-        if has_no_answer || matches!(result, Err(Error::Unreachable { .. } | Error::NotGrpc { .. })) {
+        let has_no_response = matches!(result, Err(Error::Lost { .. } | Error::Late { .. }));
+        if has_no_response || matches!(result, Err(Error::Unreachable { .. } | Error::NotGrpc { .. })) {
             // A broken channel is not used for the next call.
             line.close();
         }
         // This holds whether our timeout fires first or the adapter's. An adapter that broke off earlier is no longer
         // working.
-        if has_no_answer && began.elapsed() >= (call.deadline - began) * 9 / 10 {
+        if has_no_response && began.elapsed() >= (call.deadline - began) * 9 / 10 {
             *turn = Some(Instant::now());
         }
         result
@@ -462,8 +463,8 @@ mod tests {
         assert!(known.turns["resting:1"].try_lock().unwrap().is_some());
     }
 
-    fn call<'a>(hindrance: &'a (dyn Fn() -> Option<String> + Sync)) -> Call<'a> {
-        Call {
+    fn call<'a>(hindrance: &'a (dyn Fn() -> Option<String> + Sync)) -> AdapterCall<'a> {
+        AdapterCall {
             protocol: AdapterProtocol::Auto,
             removes: false,
             declaration: "{}",

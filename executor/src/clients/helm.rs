@@ -82,38 +82,38 @@ pub(crate) struct Helm {
     places: Arc<Semaphore>,
     of_callers: InUse<String, Semaphore>,
     /// Charts that are being worked on.
-    busy: InUse<Site, Busy>,
+    busy: InUse<ClusterChartKey, Busy>,
     /// The version, once it is known, and the file that reported it.
-    version: tokio::sync::Mutex<Option<(Stamp, Major)>>,
+    version: tokio::sync::Mutex<Option<(FileStamp, Major)>>,
 }
 
 /// Inode and time of the last change of a file, which tell whether it was replaced.
-type Stamp = (u64, i64, i64);
+type FileStamp = (u64, i64, i64);
 
 /// A chart on a cluster: the URL of the cluster's API server, and the chart's name.
-pub(crate) type Site = [String; 2];
+pub(crate) type ClusterChartKey = [String; 2];
 
 type Busy = tokio::sync::Mutex<()>;
 
 /// One call of helm.
-pub(crate) struct Call<'a> {
+pub(crate) struct HelmCall<'a> {
     /// The command, such as `install`.
     pub(crate) command: &'static str,
     /// Arguments after the command. Anyone who may list processes can read them, so they hold no credentials.
     pub(crate) arguments: Vec<String>,
     /// Whether the command waits for something, and so takes a timeout.
     pub(crate) waits: bool,
-    /// Files that it reads, by name. `arguments` refer to them with [`Call::file`].
+    /// Files that it reads, by name. `arguments` refer to them with [`HelmCall::file`].
     pub(crate) files: Vec<(&'static str, String)>,
     /// Memory limit for its data, in bytes.
     pub(crate) memory: u64,
     /// Attributes of its span.
-    pub(crate) about: About<'a>,
+    pub(crate) about: HelmSpanFields<'a>,
 }
 
 /// Subject of a call, for its span.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct About<'a> {
+pub(crate) struct HelmSpanFields<'a> {
     /// The chart's URL, without credentials.
     pub(crate) chart: &'a str,
     /// Empty if it is unknown, or if the call is about none.
@@ -167,7 +167,7 @@ impl Error {
 }
 
 /// How a process ended.
-enum End {
+enum ProcessExit {
     ByItself(ExitStatus),
     Late,
     Stopped,
@@ -192,7 +192,7 @@ impl Bounds<'_> {
     }
 }
 
-impl Call<'_> {
+impl HelmCall<'_> {
     /// Returns the path by which an argument refers to one of the files. It is relative to the folder in which helm
     /// runs.
     pub(crate) fn file(name: &str) -> String {
@@ -225,8 +225,9 @@ impl Helm {
             return Ok(major);
         }
         let arguments = vec!["--short".into()];
-        let about = About::default();
-        let call = Call { command: "version", arguments, waits: false, files: vec![], memory: VERSION_MEMORY, about };
+        let about = HelmSpanFields::default();
+        let call =
+            HelmCall { command: "version", arguments, waits: false, files: vec![], memory: VERSION_MEMORY, about };
         let major = match self.run(&call, bounds).await {
             Ok(output) => Major::of(&output).map_err(|(major, minor)| format!("it is version {major}.{minor}").into()),
             // Helm 2 asks a server for its version.
@@ -248,14 +249,14 @@ impl Helm {
     /// Waits until nothing else in this process works on a chart on a cluster, in any namespace, and keeps others out
     /// until the returned guard is dropped. Returns none at the deadline. Helm itself only locks single releases, and
     /// two releases of one chart would race for its cluster-scoped objects (case 345).
-    pub(crate) async fn alone(&self, site: Site, deadline: Instant) -> Option<OwnedMutexGuard<()>> {
+    pub(crate) async fn alone(&self, site: ClusterChartKey, deadline: Instant) -> Option<OwnedMutexGuard<()>> {
         let busy = self.busy.get(site, Busy::default);
         timeout_at(deadline, busy.lock_owned()).await.ok()
     }
 
     /// Runs helm to its end and returns its standard output.
-    pub(crate) async fn call(&self, call: &Call<'_>, bounds: Bounds<'_>) -> Result<String, Error> {
-        let About { chart, release, namespace, cluster } = call.about;
+    pub(crate) async fn call(&self, call: &HelmCall<'_>, bounds: Bounds<'_>) -> Result<String, Error> {
+        let HelmSpanFields { chart, release, namespace, cluster } = call.about;
         let span = tracing::info_span!(
             "helm",
             { common::OTEL_NAME } = format_args!("helm {}", call.command),
@@ -273,11 +274,11 @@ impl Helm {
         result
     }
 
-    async fn run(&self, call: &Call<'_>, bounds: Bounds<'_>) -> Result<String, Error> {
+    async fn run(&self, call: &HelmCall<'_>, bounds: Bounds<'_>) -> Result<String, Error> {
         let given = bounds.left();
         let program = self.program()?;
         let folder = Folder::new(&call.files)?;
-        let limits = guard::Limits { memory: call.memory, file: MAX_FILE };
+        let limits = guard::ProcessLimits { memory: call.memory, file: MAX_FILE };
         let mut command = guard::command(&program, limits);
         command
             .arg(call.command)
@@ -303,21 +304,21 @@ impl Helm {
         let out = out?;
         let err = err?;
         match end? {
-            End::Stopped => Err(Error::Stopped),
-            End::Late => Err(Error::Late(given)),
+            ProcessExit::Stopped => Err(Error::Stopped),
+            ProcessExit::Late => Err(Error::Late(given)),
             // Truncated output would look as if objects were missing.
-            End::ByItself(_) if out.len() > MAX_OUTPUT => Err(Error::TooLong),
-            End::ByItself(status) if status.success() => Ok(out),
-            End::ByItself(_) if ran_out_of_memory(&err) => Err(Error::Memory(call.memory)),
-            End::ByItself(status) if let Some(signal) = status.signal() => Err(Error::Killed(signal)),
+            ProcessExit::ByItself(_) if out.len() > MAX_OUTPUT => Err(Error::TooLong),
+            ProcessExit::ByItself(status) if status.success() => Ok(out),
+            ProcessExit::ByItself(_) if ran_out_of_memory(&err) => Err(Error::Memory(call.memory)),
+            ProcessExit::ByItself(status) if let Some(signal) = status.signal() => Err(Error::Killed(signal)),
             // An old helm that reports no version.
-            End::ByItself(_) if error_message(&err).starts_with("unknown flag: ") => {
+            ProcessExit::ByItself(_) if error_message(&err).starts_with("unknown flag: ") => {
                 Err(Error::TooOld(program, error_message(&err).into()))
             }
-            End::ByItself(_) if fetches && err.contains("proxyconnect tcp: dial tcp 127.0.0.1:1:") => {
+            ProcessExit::ByItself(_) if fetches && err.contains("proxyconnect tcp: dial tcp 127.0.0.1:1:") => {
                 Err(Error::Refused("it redirects to http://, which is not followed".into()))
             }
-            End::ByItself(_) => Err(Error::Refused(error_message(&err).into())),
+            ProcessExit::ByItself(_) => Err(Error::Refused(error_message(&err).into())),
         }
     }
 
@@ -345,11 +346,11 @@ fn pid(child: &Child) -> Option<Pid> {
 }
 
 /// Waits until the child has ended, by itself or because it was asked to.
-async fn end(child: &mut Child, bounds: Bounds<'_>) -> io::Result<End> {
+async fn end(child: &mut Child, bounds: Bounds<'_>) -> io::Result<ProcessExit> {
     let (end, killed_at) = tokio::select! {
-        status = child.wait() => return status.map(End::ByItself),
-        () = sleep_until(bounds.asked()) => (End::Late, bounds.deadline),
-        () = bounds.stop.cancelled() => (End::Stopped, Instant::now() + GRACE),
+        status = child.wait() => return status.map(ProcessExit::ByItself),
+        () = sleep_until(bounds.asked()) => (ProcessExit::Late, bounds.deadline),
+        () = bounds.stop.cancelled() => (ProcessExit::Stopped, Instant::now() + GRACE),
     };
     if let Some(pid) = pid(child) {
         kill_process(pid, Signal::TERM).ok();
@@ -376,7 +377,7 @@ fn error_message(err: &str) -> &str {
     let message = err.split_once("Error: ").map_or(err, |(_, message)| message).trim();
     let message = ["INSTALLATION FAILED: ", "UPGRADE FAILED: "]
         .iter()
-        .find_map(|mark| message.strip_prefix(mark))
+        .find_map(|prefix| message.strip_prefix(prefix))
         .unwrap_or(message);
     if message.is_empty() { "it ended without an error message" } else { message }
 }
@@ -408,13 +409,13 @@ mod tests {
     async fn run(script: &str, within: Duration, memory: u64) -> Result<String, Error> {
         let helm = Helm::new(Some("/bin/sh".into()));
         let stop = CancellationToken::new();
-        let call = Call {
+        let call = HelmCall {
             command: "./script",
             arguments: vec!["first".into()],
             waits: true,
             files: vec![("script", script.to_owned())],
             memory,
-            about: About::default(),
+            about: HelmSpanFields::default(),
         };
         let bounds = Bounds { deadline: Instant::now() + within, stop: &stop };
         helm.call(&call, bounds).await
@@ -437,10 +438,10 @@ mod tests {
     #[tokio::test]
     async fn program_that_ends_when_asked_to_is_asked_before_its_bound() {
         let folder = tempfile::tempdir().unwrap();
-        let mark = folder.path().join("asked");
-        let script = format!("trap 'touch {}; exit 1' TERM; while :; do sleep 0.01; done", mark.display());
+        let marker_file = folder.path().join("asked");
+        let script = format!("trap 'touch {}; exit 1' TERM; while :; do sleep 0.01; done", marker_file.display());
         assert!(matches!(run(&script, Duration::from_secs(10), ROOM).await, Err(Error::Late(_))));
-        assert!(mark.exists());
+        assert!(marker_file.exists());
     }
 
     #[tokio::test]

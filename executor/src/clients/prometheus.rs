@@ -25,7 +25,7 @@ const MAX_RESPONSE: usize = 4 << 20;
 
 /// What becomes of a URL that the file does not list.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unlisted {
+pub(crate) enum UnlistedUrlPolicy {
     /// Callers could otherwise make a server send requests to any address.
     Refused,
     /// The user of the command can reach it anyway. It gets no credentials.
@@ -33,16 +33,16 @@ pub(crate) enum Unlisted {
 }
 
 pub(crate) struct Servers {
-    listed: BTreeMap<String, Arc<Server>>,
-    unlisted: Unlisted,
+    listed: BTreeMap<String, Arc<PrometheusServer>>,
+    unlisted: UnlistedUrlPolicy,
     /// The unlisted servers that have been used.
-    others: Mutex<BTreeMap<String, Arc<Server>>>,
+    others: Mutex<BTreeMap<String, Arc<PrometheusServer>>>,
 }
 
 /// An item of the file. Its paths are relative to the file.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Settings {
+struct PrometheusSettings {
     url: String,
     token_file: Option<PathBuf>,
     ca: Option<PathBuf>,
@@ -50,7 +50,7 @@ struct Settings {
     headers: BTreeMap<String, String>,
 }
 
-pub(crate) struct Server {
+pub(crate) struct PrometheusServer {
     url: String,
     endpoint: Endpoint,
     places: Semaphore,
@@ -58,12 +58,12 @@ pub(crate) struct Server {
 
 impl Servers {
     /// The error says what is wrong with the file, and quotes none of its values.
-    pub(crate) fn read(file: Option<&Path>, unlisted: Unlisted) -> Result<Self, String> {
+    pub(crate) fn read(file: Option<&Path>, unlisted: UnlistedUrlPolicy) -> Result<Self, String> {
         let mut servers = Self { listed: BTreeMap::new(), unlisted, others: Mutex::default() };
         let Some(file) = file else { return Ok(servers) };
         let items = read_items(file, "`url`, and may have `tokenFile`, `ca` and `headers`")?;
         for (settings, number) in items.into_iter().zip(1..) {
-            let server = Server::new(settings, file).map_err(|why| format!("item {number}: {why}"))?;
+            let server = PrometheusServer::new(settings, file).map_err(|why| format!("item {number}: {why}"))?;
             if servers.listed.insert(server.url.clone(), Arc::new(server)).is_some() {
                 return Err(format!("item {number}: an earlier item has the same `url`; remove one"));
             }
@@ -76,11 +76,11 @@ impl Servers {
     }
 
     /// The error says why the URL cannot be used.
-    pub(crate) fn get(&self, url: &str) -> Result<Arc<Server>, String> {
+    pub(crate) fn get(&self, url: &str) -> Result<Arc<PrometheusServer>, String> {
         if let Some(server) = self.listed.get(url) {
             return Ok(server.clone());
         }
-        if self.unlisted == Unlisted::Refused {
+        if self.unlisted == UnlistedUrlPolicy::Refused {
             return Err(format!(
                 "the executor may not send queries to {url}; its operator can add that URL to --prometheus-config, or the fleet can \
                  name a `service` instead"
@@ -88,19 +88,25 @@ impl Servers {
         }
         let mut others = self.others();
         if !others.contains_key(url) {
-            let server = Server::new(Settings { url: url.to_owned(), ..Settings::default() }, Path::new(""))?;
+            let server = PrometheusServer::new(
+                PrometheusSettings { url: url.to_owned(), ..PrometheusSettings::default() },
+                Path::new(""),
+            )?;
             others.insert(url.to_owned(), Arc::new(server));
         }
         Ok(others[url].clone())
     }
 
-    fn others(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Server>>> {
+    fn others(&self) -> MutexGuard<'_, BTreeMap<String, Arc<PrometheusServer>>> {
         self.others.lock().expect("nothing panics while it holds the lock")
     }
 }
 
-impl Server {
-    fn new(Settings { url, token_file, ca, headers }: Settings, file: &Path) -> Result<Self, String> {
+impl PrometheusServer {
+    fn new(
+        PrometheusSettings { url, token_file, ca, headers }: PrometheusSettings,
+        file: &Path,
+    ) -> Result<Self, String> {
         let url = Address::base_url(&url)?;
         let parsed = url.parse().expect("the URL has been checked");
         let endpoint = Endpoint::new(parsed, Credentials { token_file, ca, headers }, file)?;
@@ -142,7 +148,7 @@ impl Server {
 mod tests {
     use super::*;
 
-    fn read(text: &str, unlisted: Unlisted) -> Result<Servers, String> {
+    fn read(text: &str, unlisted: UnlistedUrlPolicy) -> Result<Servers, String> {
         switchyard_service::program::install_crypto();
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("token"), "planted-token\n").unwrap();
@@ -153,14 +159,14 @@ mod tests {
     #[tokio::test]
     async fn credentials_go_only_to_their_own_url() {
         let file = "[{url: 'http://m.test/a/', tokenFile: token, headers: {X-Scope-OrgID: 7, X-Key: planted-key}}]";
-        let of_command = read(file, Unlisted::Allowed).unwrap();
+        let of_command = read(file, UnlistedUrlPolicy::Allowed).unwrap();
         let sent = |url| of_command.get(url).unwrap().endpoint.with_credentials(Request::new(())).headers().clone();
         assert_eq!(sent("http://m.test/a")["authorization"], "Bearer planted-token");
         assert_eq!(sent("http://m.test/a")["x-scope-orgid"], "7");
         assert_eq!(Vec::from_iter(sent("http://m.test/a/b").keys()), ["user-agent"]);
         let secrets = of_command.get("http://m.test/a").unwrap().secrets();
         assert_eq!(secrets.mask("planted-token or planted-key of 7"), "[redacted] or [redacted] of 7");
-        assert!(read(file, Unlisted::Refused).unwrap().get("http://m.test/a/b").is_err());
+        assert!(read(file, UnlistedUrlPolicy::Refused).unwrap().get("http://m.test/a/b").is_err());
     }
 
     #[tokio::test]
@@ -174,7 +180,7 @@ mod tests {
             ("[{url: 'https://m.test', ca: token}]", "token contains no certificate"),
             ("[{url: 'http://m.test', headers: {X-Key: \"planted\\nx\"}}]", "the header x-key"),
         ] {
-            let error = read(file, Unlisted::Refused).err().unwrap();
+            let error = read(file, UnlistedUrlPolicy::Refused).err().unwrap();
             assert!(error.contains(wanted) && !error.contains("planted"), "{error}");
         }
     }

@@ -30,7 +30,7 @@ const KEYS: &str = "`name` and `url`, and may have `secret`, `events`, `deployme
 /// An item of the file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct Settings {
+struct WebhookSettings {
     name: String,
     url: String,
     #[serde(default, deserialize_with = "present")]
@@ -88,9 +88,20 @@ pub(crate) fn read(file: &Path, types: &[&str]) -> Result<Vec<Webhook>, String> 
 }
 
 impl Webhook {
-    fn new(settings: Settings, file: &Path, types: &[&str]) -> Result<Self, String> {
-        let Settings { name, url, secret, events, deployments, callers, flags, text_only, token_file, ca, headers } =
-            settings;
+    fn new(settings: WebhookSettings, file: &Path, types: &[&str]) -> Result<Self, String> {
+        let WebhookSettings {
+            name,
+            url,
+            secret,
+            events,
+            deployments,
+            callers,
+            flags,
+            text_only,
+            token_file,
+            ca,
+            headers,
+        } = settings;
         // The name is logged, so it must not be able to hold a URL.
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         if !is_plain || !(1..=MAX_NAME).contains(&name.len()) {

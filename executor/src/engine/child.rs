@@ -8,7 +8,7 @@ use super::error::Error;
 use crate::{
     kubernetes::locks::{Lookup, MAX_QUOTED},
     policy::deployment::Deployment,
-    store::tasks::Task,
+    store::tasks::StoredTask,
 };
 
 /// Label of a rollout's runs, with the name of their stage.
@@ -20,7 +20,7 @@ pub(super) const FOLLOWED_BY: &str = "switchyard.dev/followed-by";
 /// A run of a rollout, on one cluster.
 #[derive(Clone)]
 pub(super) struct Child {
-    pub(super) task: Task,
+    pub(super) task: StoredTask,
     pub(super) rollout_id: String,
     /// The runs that the cluster's record may name, with an empty id for no record; `None` if the record has not been read yet.
     pub(super) known_runs: Option<Vec<String>>,

@@ -10,14 +10,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::Instrument;
 
-use super::history::{History, Renewed, Role};
+use super::history::{History, ProgramKind, Renewed};
 use crate::{
     kubernetes::{
         client::fence::{self, Fence},
         locks::TIMES,
     },
     run::journal::{Journal, Lost, Uncommitted},
-    store::{self, Batch, Claimed, End, NewRun},
+    store::{self, Claimed, CommitBatch, NewRun, RunResult},
     telemetry::attributes,
 };
 
@@ -45,7 +45,7 @@ fn held_for() -> Duration {
 /// A claim that is renewed until it is lost or dropped.
 pub(super) struct HeldClaim {
     pub(super) history: Arc<History>,
-    pub(super) stored: store::Claim,
+    pub(super) stored: store::RunClaim,
     pub(super) fence: Arc<Fence>,
     /// Cancelled when the claim can no longer be relied on.
     lost: CancellationToken,
@@ -74,7 +74,7 @@ impl HeldClaim {
     }
 
     /// `asked` is the time, by the clock of fences, when the claim was requested.
-    fn new(history: Arc<History>, stored: store::Claim, asked: Duration) -> Arc<Self> {
+    fn new(history: Arc<History>, stored: store::RunClaim, asked: Duration) -> Arc<Self> {
         let fence = Arc::new(Fence::open_until(asked + held_for()));
         let lost = CancellationToken::new();
         let renewing = {
@@ -102,9 +102,12 @@ impl HeldClaim {
                     journal.uncommitted().await;
                 let end = ends.then(|| {
                     let summary = journal.summary();
-                    End { verdict: summary.as_ref().map(|summary| summary.verdict()).unwrap_or_default(), summary }
+                    RunResult {
+                        verdict: summary.as_ref().map(|summary| summary.verdict()).unwrap_or_default(),
+                        summary,
+                    }
                 });
-                let batch = Batch { first_sequence, events, first_checkpoint, checkpoints, end };
+                let batch = CommitBatch { first_sequence, events, first_checkpoint, checkpoints, end };
                 let began = Instant::now();
                 self.append(&batch).await?;
                 journal.committed(batch.events.len(), batch.checkpoints.len(), ends);
@@ -127,7 +130,7 @@ impl HeldClaim {
         }
     }
 
-    async fn append(&self, batch: &Batch) -> Result<(), Lost> {
+    async fn append(&self, batch: &CommitBatch) -> Result<(), Lost> {
         let first = Instant::now();
         loop {
             // Behind a shut fence, writes to the clusters fail. Stored, these failures would count as results of the run.
@@ -140,7 +143,7 @@ impl HeldClaim {
                 }
                 Err(store::Error::Fenced) => return Err(Lost("another executor has taken it over".into())),
                 Err(_) if first.elapsed() < held_for() - held_for() / 3 => sleep(AGAIN).await,
-                Err(error) if self.history.role == Role::Command => return Err(Lost(error.to_string())),
+                Err(error) if self.history.role == ProgramKind::Command => return Err(Lost(error.to_string())),
                 // Renewals go on succeeding, as on a full disk. No other executor could do better, and only this one has the results.
                 Err(_) => sleep(LATER).await,
             }
@@ -150,18 +153,19 @@ impl HeldClaim {
     /// Lets another executor claim the run at once, and records that this one was not lost.
     pub(super) async fn release(&self, shutdown: &Shutdown) {
         // A command takes no run that was released.
-        if self.leave(false, shutdown).await && self.history.role == Role::Server {
+        if self.abandon(false, shutdown).await && self.history.role == ProgramKind::Server {
             self.history.counted(self.history.store.release(&self.stored).await).ok();
         }
     }
 
     /// Lets the claim expire, and records whether that is because this executor `has_failed` to continue the run. A server waits
     /// for a store that is away, until it drains. Reports whether it is recorded.
-    pub(super) async fn leave(&self, has_failed: bool, shutdown: &Shutdown) -> bool {
+    pub(super) async fn abandon(&self, has_failed: bool, shutdown: &Shutdown) -> bool {
         self.renewing.abort();
         self.fence.shut();
-        while self.history.counted(self.history.store.leave(&self.stored, has_failed).await).is_err() {
-            if self.history.role == Role::Command || shutdown.token().run_until_cancelled(sleep(LATER)).await.is_none()
+        while self.history.counted(self.history.store.abandon(&self.stored, has_failed).await).is_err() {
+            if self.history.role == ProgramKind::Command
+                || shutdown.token().run_until_cancelled(sleep(LATER)).await.is_none()
             {
                 return false;
             }
@@ -175,7 +179,7 @@ fn expired() -> Lost {
 }
 
 /// Renews a claim until it is lost. The first claim that is due renews those of all other runs with it.
-async fn renew(history: &History, claim: &store::Claim, fence: &Fence) {
+async fn renew(history: &History, claim: &store::RunClaim, fence: &Fence) {
     let until_due = || fence.left(fence::now()).unwrap_or_default().saturating_sub(held_for() - held_for() / 4);
     let mut has_failed = false;
     loop {

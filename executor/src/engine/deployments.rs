@@ -16,15 +16,15 @@ use super::{
     state::Engine,
 };
 use crate::{
-    actions::status::Status,
+    actions::status::StatusReader,
     clients::user_agent,
     kubernetes::{
-        client::{self, Connection, access::Source},
+        client::{self, Connection, access::AccessSource},
         objects::{
             Cluster,
-            lease::list::{self, Recorded, Records},
-            listing::Unlisted,
-            revisions::{Content, Revisions},
+            lease::list::{self, RecordedDeployment, RecordedDeployments},
+            listing::ListError,
+            revisions::{RevisionContent, RevisionStore},
         },
     },
     policy::{
@@ -44,7 +44,7 @@ pub(crate) struct Loaded {
     /// What the cluster's record says of `content`.
     pub(crate) digest: String,
     /// `None` if the steps were not asked for.
-    pub(crate) content: Option<Content>,
+    pub(crate) content: Option<RevisionContent>,
     pub(crate) source: Option<v1::PlanSource>,
 }
 
@@ -64,9 +64,11 @@ impl Engine {
     ) -> Vec<v1::ListDeploymentsResponse> {
         let cluster = permit.context();
         let response = v1::ListDeploymentsResponse { cluster: cluster.into(), ..Default::default() };
-        match self.records(caller, (cluster, &Source::Name), None, &filter.namespace).await {
-            Err(Unlisted::Forbidden(error)) => vec![v1::ListDeploymentsResponse { error, forbidden: true, ..response }],
-            Err(Unlisted::Failed(error)) => vec![v1::ListDeploymentsResponse { error, ..response }],
+        match self.records(caller, (cluster, &AccessSource::Name), None, &filter.namespace).await {
+            Err(ListError::Forbidden(error)) => {
+                vec![v1::ListDeploymentsResponse { error, forbidden: true, ..response }]
+            }
+            Err(ListError::Failed(error)) => vec![v1::ListDeploymentsResponse { error, ..response }],
             Ok((_, records)) => {
                 let warning = limited(&records, filter)
                     .map(|warning| v1::ListDeploymentsResponse { warning, ..response.clone() });
@@ -88,13 +90,18 @@ impl Engine {
     ) -> Vec<v1::GetStatusResponse> {
         let name = permit.context();
         let response = v1::GetStatusResponse { cluster: name.into(), ..Default::default() };
-        let (cluster, mut records) = match self.records(caller, (name, &Source::Name), None, &filter.namespace).await {
-            Ok(found) => found,
-            Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
-        };
+        let (cluster, mut records) =
+            match self.records(caller, (name, &AccessSource::Name), None, &filter.namespace).await {
+                Ok(found) => found,
+                Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
+            };
         let fallback = BTreeSet::from([self.namespace_to_search(&cluster, &filter.namespace)]);
-        let status =
-            Status { cluster: &cluster, budget: &self.budget, fallback: &fallback, deadline: Instant::now() + TIMEOUT };
+        let status = StatusReader {
+            cluster: &cluster,
+            budget: &self.budget,
+            fallback: &fallback,
+            deadline: Instant::now() + TIMEOUT,
+        };
         let has_record = records.all.iter().any(|recorded| {
             recorded.deployment.name == filter.name || deployment::ids_of(filter).contains(&recorded.deployment.design)
         });
@@ -129,7 +136,7 @@ impl Engine {
     pub(crate) async fn revision(
         &self,
         caller: Option<&Identity>,
-        (name, source): (&String, &Source),
+        (name, source): (&String, &AccessSource),
         v1::StoredRevision { design_id, namespace, number, .. }: &v1::StoredRevision,
         extent: Extent,
     ) -> Result<Result<Loaded, String>, Error> {
@@ -147,7 +154,7 @@ impl Engine {
                 "cluster {name} has no revision {number} of design {design_id} in namespace {namespace}"
             )));
         };
-        let revisions = Revisions { cluster: &cluster, design: design_id, deadline: Instant::now() + TIMEOUT };
+        let revisions = RevisionStore { cluster: &cluster, design: design_id, deadline: Instant::now() + TIMEOUT };
         let steps = OptionFuture::from((extent == Extent::All).then(|| revisions.read(revision.place())));
         let source = OptionFuture::from(revision.source.as_ref().map(|source| revisions.read_source(source)));
         let (content, source) = tokio::join!(steps, source);
@@ -167,11 +174,11 @@ impl Engine {
     async fn records(
         &self,
         caller: Option<&Identity>,
-        (name, source): (&str, &Source),
+        (name, source): (&str, &AccessSource),
         design: Option<&str>,
         namespace: &str,
-    ) -> Result<(Arc<Cluster>, Records), Unlisted> {
-        let failed = |error: client::Error| Unlisted::Failed(capped(&error.to_string()));
+    ) -> Result<(Arc<Cluster>, RecordedDeployments), ListError> {
+        let failed = |error: client::Error| ListError::Failed(capped(&error.to_string()));
         let (mut cluster_config, known) =
             preflight::cluster_config(self, (name, source), caller).await.map_err(failed)?;
         cluster_config.config.headers.extend(user_agent::program().parse().ok().map(|agent| (USER_AGENT, agent)));
@@ -188,7 +195,7 @@ impl Engine {
             namespaces.dedup();
             match list::all(&cluster, design, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
                 Ok(records) => Ok((cluster, records)),
-                Err(Unlisted::Forbidden(_)) => Err(Unlisted::Forbidden(format!(
+                Err(ListError::Forbidden(_)) => Err(ListError::Forbidden(format!(
                     "the credentials may not list leases.coordination.k8s.io in namespace {}; grant that, or name the deployment's namespace",
                     namespaces.join(" or ")
                 ))),
@@ -199,7 +206,7 @@ impl Engine {
         match list(&connection).await {
             // Checking the connection costs requests, so it is only done after a failure. The check either explains the failure or
             // repairs the connection, for example by falling back to HTTP/1.1.
-            Err(Unlisted::Failed(_)) if began.elapsed() < CHECK_TIMEOUT => {
+            Err(ListError::Failed(_)) if began.elapsed() < CHECK_TIMEOUT => {
                 connection.check(Instant::now() + CHECK_TIMEOUT).await.map_err(failed)?;
                 list(&connection).await
             }
@@ -219,7 +226,7 @@ impl Engine {
 }
 
 /// Says that deployments may be missing from a list, unless the request has asked only for the namespace that was searched.
-fn limited(records: &Records, filter: &v1::DeploymentFilter) -> Option<String> {
+fn limited(records: &RecordedDeployments, filter: &v1::DeploymentFilter) -> Option<String> {
     let searched = records.only_in.as_ref().filter(|searched| !searched.contains(&filter.namespace))?;
     Some(format!(
         "only namespace {} was searched, because the credentials may not list Leases in all",
@@ -227,7 +234,7 @@ fn limited(records: &Records, filter: &v1::DeploymentFilter) -> Option<String> {
     ))
 }
 
-fn message(Recorded { deployment, in_progress, .. }: &Recorded) -> v1::Deployment {
+fn message(RecordedDeployment { deployment, in_progress, .. }: &RecordedDeployment) -> v1::Deployment {
     let timestamp = |time: &str| humantime::parse_rfc3339(time).ok().map(prost_types::Timestamp::from);
     let revision = |revision: Revision| v1::Revision {
         number: revision.number,

@@ -11,7 +11,7 @@ use tracing::Span;
 
 use crate::{
     actions::handover::NotAllowed,
-    kubernetes::locks::{self, Conflict},
+    kubernetes::locks::{self, LockConflict},
     store,
     telemetry::{attributes, metrics},
 };
@@ -46,8 +46,8 @@ pub(crate) enum Error {
     )]
     OtherPlan { run_id: String, plan_id: String },
     /// Other runs of the design work on its clusters.
-    #[error("{}", .0.first().map_or_else(String::new, Conflict::to_string))]
-    Conflict(Vec<Conflict>),
+    #[error("{}", .0.first().map_or_else(String::new, LockConflict::to_string))]
+    Conflict(Vec<LockConflict>),
     /// The name of each cluster, and why it cannot be used.
     #[error("unusable clusters: {}; no cluster was changed", list(.0, |(name, _)| name))]
     Unusable(Vec<(String, String)>),
@@ -125,7 +125,7 @@ impl Error {
             }
             Self::Conflict(conflicts) => {
                 let mut refusal = refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER);
-                if let Some(Conflict { design, cluster, run_id, .. }) = conflicts.first() {
+                if let Some(LockConflict { design, cluster, run_id, .. }) = conflicts.first() {
                     refusal =
                         refusal.metadata("run_id", run_id).metadata("cluster", cluster).metadata("design_id", design);
                 }

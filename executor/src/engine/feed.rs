@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use switchyard_proto::{Kept, v1};
 
-use super::{history::Role, runs::Run, state::Engine, stored_run::StoredRun, tail::Attempt};
-use crate::{run::journal::Reader, store};
+use super::{history::ProgramKind, runs::Run, state::Engine, stored_run::StoredRun, tail::LogReadResult};
+use crate::{run::journal::JournalReader, store};
 
 /// Reads the events of a run from a position to its end.
 pub(crate) struct Feed {
     engine: Arc<Engine>,
     pub(crate) run_id: String,
-    here: Option<Reader>,
+    here: Option<JournalReader>,
     /// Set once the run is read from the store.
     stored: Option<Arc<StoredRun>>,
     after: u64,
@@ -20,7 +20,7 @@ pub(crate) struct Feed {
 
 /// Why a feed has no further events.
 #[derive(Debug)]
-pub(crate) enum End {
+pub(crate) enum FeedEnd {
     /// The summary was read.
     Complete,
     /// The run ended without a summary.
@@ -43,7 +43,7 @@ impl Feed {
     }
 
     /// Reads a run after the event with the sequence number `after`.
-    pub(super) async fn after(engine: Arc<Engine>, run_id: String, after: u64) -> Result<Self, End> {
+    pub(super) async fn after(engine: Arc<Engine>, run_id: String, after: u64) -> Result<Self, FeedEnd> {
         let run = engine.runs.find(&run_id);
         let here = run.as_ref().and_then(|run| run.journal.read(after));
         if here.is_some() {
@@ -52,19 +52,19 @@ impl Feed {
         if let Some(run) = run
             && !run.journal.is_stored()
         {
-            return Err(End::UnknownSequence { after, last: run.journal.last_sequence() });
+            return Err(FeedEnd::UnknownSequence { after, last: run.journal.last_sequence() });
         }
-        let history = engine.history.as_ref().ok_or(End::UnknownRun)?;
+        let history = engine.history.as_ref().ok_or(FeedEnd::UnknownRun)?;
         let stored = stored_run(&engine, &run_id);
-        let last = stored.last_sequence(history, after).await.map_err(End::Store)?.ok_or(End::UnknownRun)?;
+        let last = stored.last_sequence(history, after).await.map_err(FeedEnd::Store)?.ok_or(FeedEnd::UnknownRun)?;
         if after > last {
-            return Err(End::UnknownSequence { after, last });
+            return Err(FeedEnd::UnknownSequence { after, last });
         }
         Ok(Self { engine, run_id, here: None, stored: Some(stored), after, has_read: false })
     }
 
     /// Returns the next events, at least one. A feed that starts at the end of a run returns its last event again.
-    pub(crate) async fn next(&mut self) -> Result<Vec<Kept<v1::ExecuteResponse>>, End> {
+    pub(crate) async fn next(&mut self) -> Result<Vec<Kept<v1::ExecuteResponse>>, FeedEnd> {
         if let Some(reader) = &mut self.here {
             if let Some(events) = reader.next().await {
                 self.after = reader.position();
@@ -72,12 +72,12 @@ impl Feed {
                 return Ok(events);
             }
             let Some(why) = reader.lost() else {
-                return Err(if reader.is_complete() { End::Complete } else { End::Broken });
+                return Err(if reader.is_complete() { FeedEnd::Complete } else { FeedEnd::Broken });
             };
             // Nobody continues the run of a command.
-            if self.engine.history.as_ref().is_some_and(|history| history.role == Role::Command) {
+            if self.engine.history.as_ref().is_some_and(|history| history.role == ProgramKind::Command) {
                 let text = format!("run {} was stopped, because it cannot be stored: {why}", self.run_id);
-                return Err(End::Store(store::Error::Unavailable(text)));
+                return Err(FeedEnd::Store(store::Error::Unavailable(text)));
             }
             self.here = None;
         }
@@ -89,28 +89,28 @@ impl Feed {
         self.has_read = true;
         if found.events.is_empty() {
             let has_verdict = found.verdict != Some(v1::Verdict::Unspecified);
-            return Err(if has_verdict { End::Complete } else { End::Broken });
+            return Err(if has_verdict { FeedEnd::Complete } else { FeedEnd::Broken });
         }
         self.after += found.events.len() as u64;
         Ok(found.events)
     }
 
     /// Waits for events, or for the end of the run.
-    async fn next_in_store(&mut self) -> Result<store::Events, End> {
-        let history = self.engine.history.as_ref().ok_or(End::UnknownRun)?;
+    async fn next_in_store(&mut self) -> Result<store::EventPage, FeedEnd> {
+        let history = self.engine.history.as_ref().ok_or(FeedEnd::UnknownRun)?;
         let run = self.stored.get_or_insert_with(|| stored_run(&self.engine, &self.run_id));
         let waiting = run.next(history, self.after);
         let found = match self.engine.shutdown.token().run_until_cancelled(waiting).await {
-            Some(found) => found.map_err(End::Store)?,
+            Some(found) => found.map_err(FeedEnd::Store)?,
             // This executor drains. The reader still gets what is stored, but waits for more in another executor.
             None => match run.read(history, self.after).await {
-                Ok(Attempt::Found(found)) => found,
-                Ok(Attempt::UpToDate | Attempt::TooEarly) => return Err(End::Elsewhere),
-                Err(store::Error::Unavailable(_)) if !run.tail.has_failed() => return Err(End::Elsewhere),
-                Err(error) => return Err(End::Store(error)),
+                Ok(LogReadResult::Found(found)) => found,
+                Ok(LogReadResult::UpToDate | LogReadResult::TooEarly) => return Err(FeedEnd::Elsewhere),
+                Err(store::Error::Unavailable(_)) if !run.tail.has_failed() => return Err(FeedEnd::Elsewhere),
+                Err(error) => return Err(FeedEnd::Store(error)),
             },
         };
-        found.ok_or(End::UnknownRun)
+        found.ok_or(FeedEnd::UnknownRun)
     }
 }
 

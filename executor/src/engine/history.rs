@@ -29,7 +29,7 @@ pub(crate) struct History {
     /// Id of this process among the owners of runs.
     pub(super) owner: String,
     pub(super) retention: Duration,
-    pub(super) role: Role,
+    pub(super) role: ProgramKind,
     pub(super) metrics: metrics::OfStore,
     /// Limits the stored plans that are loaded at once, since their size is not known before.
     pub(super) loads: Semaphore,
@@ -47,13 +47,13 @@ pub(crate) struct History {
 
 /// A claim that is being renewed, and the fence that each renewal keeps open.
 pub(super) struct Renewed {
-    pub(super) claim: store::Claim,
+    pub(super) claim: store::RunClaim,
     pub(super) fence: Arc<Fence>,
 }
 
 /// What kind of program the executor is part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum ProgramKind {
     /// It stores all runs, and continues those of other executors.
     Server,
     /// It stores the runs that may change something, and ends those that an earlier command has left.
@@ -61,8 +61,8 @@ pub(crate) enum Role {
 }
 
 impl History {
-    pub(crate) fn new(store: Store, retention: Duration, role: Role, webhooks: Vec<Webhook>) -> Self {
-        let prefix = if role == Role::Command { store::COMMAND } else { "" };
+    pub(crate) fn new(store: Store, retention: Duration, role: ProgramKind, webhooks: Vec<Webhook>) -> Self {
+        let prefix = if role == ProgramKind::Command { store::COMMAND } else { "" };
         let owner = format!("{prefix}{}", uuid::Uuid::new_v4());
         let metrics = metrics::OfStore::new();
         Self {
@@ -84,9 +84,9 @@ impl History {
     pub(super) fn subscriber(&self, webhook: &Webhook) -> Subscriber {
         match self.role {
             // An operator who mends a URL wants the events that have failed meanwhile.
-            Role::Server => store::digest(&[&webhook.name]),
+            ProgramKind::Server => store::digest(&[&webhook.name]),
             // The commands of two teams may share a store, and both call their webhook `chat`.
-            Role::Command => store::digest(&[&webhook.name, &webhook.url.to_string()]),
+            ProgramKind::Command => store::digest(&[&webhook.name, &webhook.url.to_string()]),
         }
     }
 

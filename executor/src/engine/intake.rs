@@ -34,10 +34,10 @@ use switchyard_service::budget::{Exceeded, Share};
 
 use crate::{
     clients::adapter::oam,
-    kubernetes::client::access::Source,
+    kubernetes::client::access::AccessSource,
     plan::{
-        Adapter, Direct, Expected, Head, Options, Plan, Step, Variants, Work,
-        target::{AdapterIx, Adapters, ClusterIx, Clusters, MAX_TARGETS, StepIx, Steps},
+        AdapterWork, DirectObject, ExpectedTokens, ManifestHead, Options, Plan, Step, Variants, Work,
+        target::{AdapterIx, ClusterIx, Clusters, MAX_TARGETS, PerAdapter, StepIx, Steps},
     },
     policy::ownership::helm,
     run::report,
@@ -79,11 +79,11 @@ pub(crate) enum Error {
 #[derive(Debug)]
 pub(crate) struct Accepted {
     pub(crate) plan: Arc<Plan>,
-    pub(crate) access: Clusters<Source>,
+    pub(crate) access: Clusters<AccessSource>,
     /// Request id and labels of the run; empty if the caller sent none.
     pub(crate) start: v1::Start,
     /// States in which objects must still be (L7).
-    pub(crate) expected: Expected,
+    pub(crate) expected: ExpectedTokens,
     /// The plan's header, for GetRun.
     pub(crate) header: v1::PlanHeader,
     /// The plan's share of the memory budget of all requests. Keep it as long as the plan.
@@ -105,15 +105,15 @@ impl Accepted {
 pub(crate) struct Outlook<'a> {
     pub(crate) start: &'a v1::Start,
     pub(crate) header: &'a v1::PlanHeader,
-    access: &'a BTreeMap<String, Source>,
+    access: &'a BTreeMap<String, AccessSource>,
     /// The step or variant that has arrived last.
     pub(crate) last: &'a Work,
 }
 
 impl Outlook<'_> {
     /// Returns the access to a cluster, as far as it has arrived.
-    pub(crate) fn access_to(&self, cluster: &str) -> Source {
-        self.access.get(cluster).cloned().unwrap_or(Source::Name)
+    pub(crate) fn access_to(&self, cluster: &str) -> AccessSource {
+        self.access.get(cluster).cloned().unwrap_or(AccessSource::Name)
     }
 }
 
@@ -131,19 +131,19 @@ pub(crate) struct Intake {
     steps: Steps<Step>,
     further: variants::Further,
     positions: HashMap<String, StepIx>,
-    access: BTreeMap<String, Source>,
+    access: BTreeMap<String, AccessSource>,
     access_bytes: usize,
     adapters: Addresses,
     expectations: Vec<v1::Expectation>,
     sources: Vec<v1::PlanSource>,
     names_charts: bool,
-    keeper: Option<stored::Keeper>,
+    encoder: Option<stored::PartsEncoder>,
 }
 
 /// Addresses of the plan's adapters, without duplicates.
 #[derive(Default)]
 struct Addresses {
-    addresses: Adapters<String>,
+    addresses: PerAdapter<String>,
     positions: HashMap<String, AdapterIx>,
 }
 
@@ -168,7 +168,7 @@ fn invalid<T>(field: impl Into<String>, what: impl Into<String>) -> Result<T, Er
     Err(Error::Invalid { field: field.into(), what: what.into() })
 }
 
-impl std::fmt::Debug for Source {
+impl std::fmt::Debug for AccessSource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Kubeconfig(_) => f.write_str("Kubeconfig([redacted])"),
@@ -206,24 +206,24 @@ impl Intake {
             expectations: Vec::new(),
             sources: Vec::new(),
             names_charts: false,
-            keeper: None,
+            encoder: None,
         }
     }
 
     /// Also keeps the parts as they arrive, for the store.
     pub(crate) fn keeping(self) -> Self {
-        Self { keeper: Some(stored::Keeper::default()), ..self }
+        Self { encoder: Some(stored::PartsEncoder::default()), ..self }
     }
 
-    fn keep(&mut self, part: impl FnOnce(&mut stored::Keeper) -> usize) -> Result<(), Error> {
-        Ok(self.share.take(self.keeper.as_mut().map_or(0, part))?)
+    fn keep(&mut self, part: impl FnOnce(&mut stored::PartsEncoder) -> usize) -> Result<(), Error> {
+        Ok(self.share.take(self.encoder.as_mut().map_or(0, part))?)
     }
 
     fn keep_header(&mut self, header: &v1::PlanHeader, encoded: impl FnOnce() -> Vec<u8>) -> Result<(), Error> {
         if revision::is_wanted(header) {
-            self.keeper.get_or_insert_default();
+            self.encoder.get_or_insert_default();
         }
-        self.keep(|keeper| keeper.header(encoded()))
+        self.keep(|encoder| encoder.header(encoded()))
     }
 
     /// Takes the next message. Returns the plan once its trailer was received.
@@ -329,7 +329,7 @@ impl Intake {
 
     /// Takes a step. `encoded` is set if the step was sent as bytes.
     fn step(&mut self, mut step: v1::PlanStep, encoded: Option<&[u8]>) -> Result<(), Error> {
-        self.keep(|keeper| keeper.step(&step, encoded))?;
+        self.keep(|encoder| encoder.step(&step, encoded))?;
         let Some((header, digest)) = &mut self.header else {
             return invalid("step", "a step was sent before the header");
         };
@@ -443,7 +443,7 @@ impl Intake {
 
     fn cluster(&mut self, access: v1::ClusterAccess) -> Result<(), Error> {
         let bytes = bounds::check_access(&access)?;
-        self.keep(|keeper| keeper.access(&access))?;
+        self.keep(|encoder| encoder.access(&access))?;
         self.access_bytes += bytes;
         let comes_before_header = self.header.is_none();
         if comes_before_header {
@@ -455,8 +455,8 @@ impl Intake {
             None => {
                 return invalid("cluster", format!("access to `{}` has neither kubeconfig nor context", access.name));
             }
-            Some(cluster_access::Source::Kubeconfig(text)) => Source::Kubeconfig(text),
-            Some(cluster_access::Source::Context(context)) => Source::Context(context),
+            Some(cluster_access::Source::Kubeconfig(text)) => AccessSource::Kubeconfig(text),
+            Some(cluster_access::Source::Context(context)) => AccessSource::Context(context),
         };
         if access.name.is_empty() {
             return invalid("cluster.name", "the name of the cluster is missing");
@@ -490,7 +490,8 @@ impl Intake {
         let versions = variants::versions(&header, &self.clusters)?;
         let kept = report::header(&header);
         self.share.take(kept.encoded_len())?;
-        let access = header.clusters.iter().map(|name| self.access.remove(name).unwrap_or(Source::Name)).collect();
+        let access =
+            header.clusters.iter().map(|name| self.access.remove(name).unwrap_or(AccessSource::Name)).collect();
         let operation = header.operation();
         let mut options = options(header.options.unwrap_or_default())?;
         options.is_repair &= operation == v1::Operation::Deploy;
@@ -504,8 +505,8 @@ impl Intake {
             // Delete hooks would remove the data of objects that stay.
             options.hooks = v1::Hooks::Never;
         }
-        if let Some(keeper) = &mut self.keeper {
-            keeper.sources(&self.sources);
+        if let Some(encoder) = &mut self.encoder {
+            encoder.sources(&self.sources);
         }
         let sources = source::by_cluster(std::mem::take(&mut self.sources), &self.clusters)?;
         if sources.replace_a_release() || options.existing == v1::Existing::TakeOver {
@@ -537,7 +538,7 @@ impl Intake {
         plan.link_references();
         let expected = self.expected(&plan)?;
         let start = std::mem::take(&mut self.start);
-        let parts = self.keeper.take().map(stored::Keeper::finish);
+        let parts = self.encoder.take().map(stored::PartsEncoder::finish);
         Ok(Accepted {
             plan: Arc::new(plan),
             access,
@@ -550,8 +551,8 @@ impl Intake {
     }
 
     /// Resolves the names of the expectations.
-    fn expected(&mut self, plan: &Plan) -> Result<Expected, Error> {
-        let mut expected = Expected::new();
+    fn expected(&mut self, plan: &Plan) -> Result<ExpectedTokens, Error> {
+        let mut expected = ExpectedTokens::new();
         for v1::Expectation { step_id, cluster, observed } in std::mem::take(&mut self.expectations) {
             let Some(&step) = self.positions.get(&step_id) else {
                 return invalid("expect.step_id", format!("`{step_id}` is not a step of the plan"));
@@ -619,7 +620,7 @@ fn adapter(
     route: v1::AdapterRoute,
     identity: Option<v1::ObjectIdentity>,
     field: &str,
-) -> Result<Adapter, Error> {
+) -> Result<AdapterWork, Error> {
     let field = format!("{field}.adapter");
     let protocol = known(route.protocol, &format!("{field}.protocol"))?;
     let clusters = named(all_clusters, &route.clusters, &field)?;
@@ -634,7 +635,7 @@ fn adapter(
         _ if dry_run => 0,
         _ => return Err(Error::Address { component: oam::identity(&declared).0.to_owned(), address }),
     };
-    Ok(Adapter {
+    Ok(AdapterWork {
         host: route.host,
         port,
         protocol,
@@ -650,7 +651,7 @@ fn object(
     mut declared: serde_json::Value,
     identity: Option<v1::ObjectIdentity>,
     clusters: &[ClusterIx],
-) -> Option<Direct> {
+) -> Option<DirectObject> {
     // Null if it was too large to be read.
     let declared_identity = |declared: &serde_json::Value| {
         let (name, kind, api_version) = oam::identity(declared);
@@ -682,14 +683,14 @@ fn object(
     }
     let manifest = serde_json::Value::from(object).to_string();
     let head = serde_json::from_str(&manifest).ok()?;
-    Some(Direct::new(clusters.to_vec(), Bytes::from(manifest), head))
+    Some(DirectObject::new(clusters.to_vec(), Bytes::from(manifest), head))
 }
 
-fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: &str) -> Result<Direct, Error> {
+fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: &str) -> Result<DirectObject, Error> {
     let field = format!("{field}.direct");
     let clusters = named(clusters, &route.clusters, &field)?;
     // serde's message can quote values, so only the position is passed on.
-    let head: Head = serde_json::from_str(&route.manifest).or_else(|error| {
+    let head: ManifestHead = serde_json::from_str(&route.manifest).or_else(|error| {
         let place = format!("line {}, column {}", error.line(), error.column());
         invalid(
             format!("{field}.manifest"),
@@ -703,7 +704,11 @@ fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: 
             return invalid(format!("{field}.manifest"), format!("{what} is empty"));
         }
     }
-    Ok(Direct::new(clusters, crate::policy::fields::without_placeholders(&head, Bytes::from(route.manifest)), head))
+    Ok(DirectObject::new(
+        clusters,
+        crate::policy::fields::without_placeholders(&head, Bytes::from(route.manifest)),
+        head,
+    ))
 }
 
 fn check_managers(managers: &[String], field: &str) -> Result<(), Error> {

@@ -12,14 +12,14 @@ use tracing::Instrument;
 
 use super::{error::Error, history::History, preflight::CHECK_TIMEOUT, state::Engine};
 use crate::{
-    actions::Site,
+    actions::ClusterHandle,
     clients::user_agent,
     kubernetes::{
         locks::{ForCluster, ForRun, Locks, MAX_QUOTED, witness::Closed},
         objects::{Cluster, lease::LastRun},
     },
     plan::{
-        Mode, Plan, kind,
+        Plan, RunMode, kind,
         target::{ClusterIx, Clusters},
     },
     policy::deployment::Deployment,
@@ -30,17 +30,18 @@ pub(super) async fn lock(
     engine: &Engine,
     plan: &Plan,
     (deployments, epoch): (&Clusters<Deployment>, u32),
-    sites: &Clusters<Site>,
+    sites: &Clusters<ClusterHandle>,
     may_give_up: bool,
 ) -> Result<Locks, Error> {
     let Some(locking) = &engine.locking else { return Ok(Locks::none(engine.tasks.clone(), Vec::new())) };
     let clusters: Clusters<_> = sites.iter().map(|site| site.cluster.clone()).collect();
     let is_whole = plan.deploys() && !plan.partial;
     let kinds = |at| plan.kinds_on(at).collect();
-    if plan.mode() == Mode::DryRun {
-        let past =
-            locking.past(&deployments.raw, is_whole, &clusters.raw, plan.clusters.keys().map(kinds).collect()).await;
-        return Ok(Locks::none(engine.tasks.clone(), past));
+    if plan.mode() == RunMode::DryRun {
+        let design_history = locking
+            .design_history(&deployments.raw, is_whole, &clusters.raw, plan.clusters.keys().map(kinds).collect())
+            .await;
+        return Ok(Locks::none(engine.tasks.clone(), design_history));
     }
     read_ahead(engine, plan, &clusters);
     let homes =
@@ -95,7 +96,7 @@ pub(super) async fn check_not_superseded(
     history: &History,
     runs: &Clusters<Deployment>,
     plan: &Plan,
-    sites: &Clusters<Site>,
+    sites: &Clusters<ClusterHandle>,
 ) -> Result<(), Error> {
     let usable = || sites.iter().map(|site| &site.cluster).filter(|cluster| cluster.given_up().is_none());
     let has_namespace = plan

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use switchyard_proto::v1::Operation;
 use switchyard_service::auth::{Permission, Verb};
 
-use crate::kubernetes::client::access::Source;
+use crate::kubernetes::client::access::AccessSource;
 
 /// Stands among contexts for a kubeconfig of the request, whose names mean nothing to the executor.
 pub(super) const UNNAMED: &str = "";
@@ -23,7 +23,7 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// `clusters` are the names in the plan, each with its access.
-    pub(super) fn new<'a>(caller: &str, clusters: impl Iterator<Item = (&'a String, &'a Source)>) -> Self {
+    pub(super) fn new<'a>(caller: &str, clusters: impl Iterator<Item = (&'a String, &'a AccessSource)>) -> Self {
         let contexts = clusters.map(|(name, source)| context(name, source).unwrap_or(UNNAMED).to_owned());
         Self { caller: caller.to_owned(), contexts: contexts.collect() }
     }
@@ -43,11 +43,11 @@ impl Origin {
 }
 
 /// Returns the executor's context that a cluster of a plan is reached by.
-pub(super) fn context<'a>(name: &'a str, source: &'a Source) -> Option<&'a str> {
+pub(super) fn context<'a>(name: &'a str, source: &'a AccessSource) -> Option<&'a str> {
     match source {
-        Source::Kubeconfig(_) => None,
-        Source::Context(context) => Some(context),
-        Source::Name => Some(name),
+        AccessSource::Kubeconfig(_) => None,
+        AccessSource::Context(context) => Some(context),
+        AccessSource::Name => Some(name),
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) fn on(verb: Verb, context: &str) -> Permission {
 pub(super) fn of_plan<'a>(
     operation: Operation,
     dry_run: bool,
-    clusters: impl Iterator<Item = (&'a String, &'a Source)>,
+    clusters: impl Iterator<Item = (&'a String, &'a AccessSource)>,
 ) -> Vec<Permission> {
     let verb = match operation {
         _ if dry_run => Verb::Compare,
@@ -108,12 +108,12 @@ mod tests {
 
     use super::*;
 
-    fn clusters() -> Vec<(String, Source)> {
+    fn clusters() -> Vec<(String, AccessSource)> {
         vec![
-            ("east".into(), Source::Context("west".into())),
-            ("north".into(), Source::Name),
-            ("other".into(), Source::Context("north".into())),
-            ("south".into(), Source::Kubeconfig("text".into())),
+            ("east".into(), AccessSource::Context("west".into())),
+            ("north".into(), AccessSource::Name),
+            ("other".into(), AccessSource::Context("north".into())),
+            ("south".into(), AccessSource::Kubeconfig("text".into())),
         ]
     }
 

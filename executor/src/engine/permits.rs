@@ -11,7 +11,7 @@ use super::{
     callers::allowed,
     error::Error,
     permissions::{self, Origin},
-    runs::Follower,
+    runs::RunFollower,
     state::Engine,
 };
 
@@ -39,7 +39,7 @@ impl ReadPermit {
 
 impl CancelPermit {
     /// Whoever has started or joined a run may cancel it.
-    pub(crate) fn of(follower: &Follower) -> Self {
+    pub(crate) fn of(follower: &RunFollower) -> Self {
         Self(follower.run_id().to_owned())
     }
 

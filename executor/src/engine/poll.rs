@@ -10,11 +10,11 @@ use tokio::{
 };
 
 use super::{
-    history::{History, Role},
+    history::{History, ProgramKind},
     state::Engine,
     tail::{Outage, POLL},
 };
-use crate::store::{self, Open};
+use crate::store::{self, OpenRun};
 
 /// Pause between a server's searches for abandoned runs, while it has neither runs nor readers.
 const IDLE: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ impl OfRuns {
         let read_here = engine.stored_runs.entries();
         let asked = Instant::now();
         let is_idle = read_here.is_empty() && engine.runs.is_idle();
-        if is_idle && (history.role == Role::Command || asked < self.next_search) {
+        if is_idle && (history.role == ProgramKind::Command || asked < self.next_search) {
             return;
         }
         self.next_search = asked + IDLE - POLL;
@@ -66,7 +66,7 @@ impl OfRuns {
             }
         }
         // A command ends abandoned runs only when somebody looks at its history.
-        let takes_over = history.role == Role::Server || !read_here.is_empty();
+        let takes_over = history.role == ProgramKind::Server || !read_here.is_empty();
         if takes_over && open.iter().any(|run| run.is_abandoned) {
             abandoned.notify_one();
         }
@@ -76,8 +76,8 @@ impl OfRuns {
 
 /// The store also has the cancels that this executor has received itself. A run must not get one twice, since a further cancel ends
 /// the wait after its rollback.
-async fn pass_on_cancels(engine: &Engine, open: Vec<Open>) {
-    for Open { run_id, cancel, .. } in open {
+async fn pass_on_cancels(engine: &Engine, open: Vec<OpenRun>) {
+    for OpenRun { run_id, cancel, .. } in open {
         if let Some(reason) = cancel
             && let Some(run) = engine.runs.find(&run_id)
             && !run.is_cancelled_by_a_caller()

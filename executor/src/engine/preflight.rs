@@ -20,27 +20,27 @@ use tracing::Instrument;
 use super::{
     child::Child,
     error::Error,
-    history::{History, Role},
+    history::{History, ProgramKind},
     intake::{Accepted, Outlook},
     state::Engine,
 };
 use crate::{
-    actions::{Site, handover},
+    actions::{ClusterHandle, handover},
     clients::user_agent,
     kubernetes::{
         client::{
             self, Connection,
-            access::{Access, ClusterConfig, Reader, Source},
+            access::{Access, AccessSource, ClusterConfig, KubeconfigRecipient},
             discovery::Discovery,
         },
         objects::{
             Cluster,
-            ahead::{self, Definitions},
+            ahead::{self, CrdList},
         },
     },
     mask::OfDesign,
     plan::{
-        Mode, Plan, Work,
+        Plan, RunMode, Work,
         target::{ClusterIx, Clusters},
     },
 };
@@ -73,8 +73,8 @@ pub(crate) struct Preflight {
 }
 
 /// What the checks have found.
-pub(super) struct Checked {
-    pub(super) sites: Arc<Clusters<Site>>,
+pub(super) struct PreflightResult {
+    pub(super) sites: Arc<Clusters<ClusterHandle>>,
     /// The design's secrets, which must not appear in the run's results.
     pub(super) secrets: Arc<OfDesign>,
     /// Adapters that a real run could not call; empty unless this is a dry run.
@@ -83,24 +83,24 @@ pub(super) struct Checked {
 
 /// Checks that began before there was a plan. The next run takes them over.
 #[derive(Default)]
-pub(crate) struct Ahead(Mutex<Option<Preflight>>);
+pub(crate) struct EarlyPreflight(Mutex<Option<Preflight>>);
 
-impl Ahead {
+impl EarlyPreflight {
     /// Begins the checks of the executor's own contexts for the next run. No exec plugin is started, since it may ask a person
     /// to log in for a plan that never comes.
     pub(crate) fn begin(&self, engine: &Arc<Engine>, contexts: &[String]) {
         let mut preflight = self.take(engine, None);
         for context in contexts.iter().filter(|context| !engine.access.has_plugin(context)).take(EARLY) {
-            preflight.begin_one(context, Source::Name);
+            preflight.begin_one(context, AccessSource::Name);
         }
         *self.lock() = Some(preflight);
     }
 
     /// Begins to list the CRDs of a design on those of these contexts whose checks have begun.
-    pub(crate) fn list_definitions(&self, design_id: &str, contexts: &[String]) {
+    pub(crate) fn list_crds(&self, design_id: &str, contexts: &[String]) {
         if let Some(preflight) = self.lock().as_mut() {
             for context in contexts {
-                preflight.list_definitions(design_id, context);
+                preflight.list_crds(design_id, context);
             }
         }
     }
@@ -125,11 +125,11 @@ impl Ahead {
 
 struct Begun {
     at: Instant,
-    source: Source,
+    source: AccessSource,
     check: AbortOnDropHandle<Result<Connection, client::Error>>,
     /// The connection once it is checked, until `list` takes it.
     for_reads: Option<oneshot::Receiver<Connection>>,
-    list: Option<AbortOnDropHandle<Option<Definitions>>>,
+    list: Option<AbortOnDropHandle<Option<CrdList>>>,
 }
 
 impl Preflight {
@@ -151,7 +151,7 @@ impl Preflight {
         self.engine
             .history
             .clone()
-            .filter(|history| history.role == Role::Server || !plan.dry_run || self.child.is_some())
+            .filter(|history| history.role == ProgramKind::Server || !plan.dry_run || self.child.is_some())
     }
 
     /// Refuses other API servers than those of an earlier run, so that a stored plan and its secrets go nowhere else.
@@ -169,18 +169,18 @@ impl Preflight {
             self.connect(plan);
         }
         if let Work::Direct(direct) = plan.last
-            && direct.head.is_definition()
+            && direct.head.is_crd()
             && plan.header.operation() == Operation::Deploy
             && let Some(design) = &plan.header.design
         {
             for cluster in &direct.clusters {
-                self.list_definitions(&design.id, &plan.header.clusters[usize::from(*cluster)]);
+                self.list_crds(&design.id, &plan.header.clusters[usize::from(*cluster)]);
             }
         }
     }
 
     /// Begins to list the design's CRDs on a cluster, once, and only if the design was there before.
-    fn list_definitions(&mut self, design_id: &str, cluster: &str) {
+    fn list_crds(&mut self, design_id: &str, cluster: &str) {
         let Some(begun) = self.begun.get_mut(cluster) else { return };
         let Some(connection) = begun.for_reads.take() else { return };
         let engine = self.engine.clone();
@@ -206,7 +206,7 @@ impl Preflight {
         }
     }
 
-    fn begin_one(&mut self, name: &str, source: Source) {
+    fn begin_one(&mut self, name: &str, source: AccessSource) {
         if self.begun.get(name).is_some_and(|begun| begun.source == source) {
             return;
         }
@@ -231,11 +231,11 @@ impl Preflight {
     }
 
     /// Completes the checks, now that the plan is complete.
-    pub(super) async fn finish(&mut self, Accepted { plan, access, .. }: &Accepted) -> Result<Checked, Error> {
+    pub(super) async fn finish(&mut self, Accepted { plan, access, .. }: &Accepted) -> Result<PreflightResult, Error> {
         let engine = &self.engine;
         let begun = std::mem::take(&mut self.begun);
         let not_allowed = handover::not_allowed(plan, access, &engine.adapter_allow, engine.callers.impersonates);
-        if plan.mode() == Mode::Execute && !not_allowed.is_empty() {
+        if plan.mode() == RunMode::Execute && !not_allowed.is_empty() {
             return Err(Error::AdaptersNotAllowed(not_allowed));
         }
         let secrets = Arc::new(OfDesign::new(plan.secrets()).with_encrypted(plan.sources.secret_values()));
@@ -244,7 +244,7 @@ impl Preflight {
             // A login may take minutes, and no run would follow it.
             () = engine.shutdown.draining() => return Err(Error::ShuttingDown),
         };
-        Ok(Checked { sites: Arc::new(sites), secrets, not_allowed })
+        Ok(PreflightResult { sites: Arc::new(sites), secrets, not_allowed })
     }
 
     /// Returns the clusters of a plan, or one error that names all that cannot be used. `secrets` are those to redact in their
@@ -253,7 +253,7 @@ impl Preflight {
         &self,
         mut begun: HashMap<String, Begun>,
         plan: &Plan,
-        sources: &Clusters<Source>,
+        sources: &Clusters<AccessSource>,
         secrets: &Arc<OfDesign>,
     ) -> Result<Clusters<Arc<Cluster>>, Error> {
         let Self { engine, run_id, caller, earlier, .. } = self;
@@ -316,15 +316,18 @@ async fn same_among<'a>(connection: &Connection, at_url: &'a [Arc<Cluster>]) -> 
 }
 
 /// Adds to each cluster the kubeconfig that adapters receive; an empty one if no adapter is called.
-async fn sites(plan: &Plan, clusters: Clusters<Arc<Cluster>>) -> Result<Clusters<Site>, Error> {
-    let calls_adapters = !plan.adapters.is_empty() && plan.mode() == Mode::Execute;
+async fn sites(plan: &Plan, clusters: Clusters<Arc<Cluster>>) -> Result<Clusters<ClusterHandle>, Error> {
+    let calls_adapters = !plan.adapters.is_empty() && plan.mode() == RunMode::Execute;
     let mut sites = Clusters::with_capacity(clusters.len());
     let mut unusable = Vec::new();
     for (name, cluster) in plan.clusters.iter().zip(clusters) {
-        let kubeconfig =
-            if calls_adapters { cluster.cluster_config().kubeconfig(Reader::Adapter).await } else { Ok(String::new()) };
+        let kubeconfig = if calls_adapters {
+            cluster.cluster_config().kubeconfig(KubeconfigRecipient::Adapter).await
+        } else {
+            Ok(String::new())
+        };
         match kubeconfig {
-            Ok(for_adapters) => sites.push(Site { cluster, for_adapters }),
+            Ok(for_adapters) => sites.push(ClusterHandle { cluster, for_adapters }),
             Err(error) => unusable.push((name.clone(), error.to_string())),
         }
     }
@@ -373,7 +376,7 @@ pub(super) fn for_caller(engine: &Engine, error: client::access::Error) -> clien
 /// Returns the settings with which a caller reaches a cluster, and what is known of its kinds.
 pub(super) async fn cluster_config(
     engine: &Engine,
-    (name, source): (&str, &Source),
+    (name, source): (&str, &AccessSource),
     caller: Option<&Identity>,
 ) -> Result<(ClusterConfig, Arc<Discovery>), client::Error> {
     // A credential plugin has its own time limit.
@@ -388,7 +391,7 @@ pub(super) async fn cluster_config(
 
 pub(crate) async fn check(
     engine: &Engine,
-    (name, source): (&str, &Source),
+    (name, source): (&str, &AccessSource),
     run_id: &str,
     caller: Option<&Identity>,
     may_give_up: bool,

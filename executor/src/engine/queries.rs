@@ -9,10 +9,10 @@ use tokio::sync::SemaphorePermit;
 use super::{
     callers::allowed,
     error::Error,
-    feed::{End, Feed},
+    feed::{Feed, FeedEnd},
     permissions::{self, UNNAMED},
     permits::{CancelPermit, ReadPermit, RepeatPermit},
-    runs::{Follower, MAX_REASON, Page, Run},
+    runs::{MAX_REASON, Run, RunFollower, RunPageRequest},
     state::Engine,
     takeover::history_to_read,
 };
@@ -23,7 +23,7 @@ use crate::{
 
 /// The plan of an earlier run.
 pub(crate) struct LoadedPlan<'a> {
-    pub(crate) plan: store::Plan,
+    pub(crate) plan: store::EncodedPlan,
     /// The clusters that the run was on.
     pub(crate) clusters: Vec<v1::ClusterInfo>,
     /// Limits how many plans are in memory before they count against the budget.
@@ -53,12 +53,12 @@ impl Engine {
     }
 
     /// Returns the events of a run after the one with the sequence number `after`.
-    pub(crate) async fn watch(self: &Arc<Self>, permit: &ReadPermit, after: u64) -> Result<Feed, End> {
+    pub(crate) async fn watch(self: &Arc<Self>, permit: &ReadPermit, after: u64) -> Result<Feed, FeedEnd> {
         Feed::after(self.clone(), permit.run_id().to_owned(), after).await
     }
 
     /// Returns all events of a run that the caller has started or joined.
-    pub(crate) fn follow(self: &Arc<Self>, follower: &Follower) -> Feed {
+    pub(crate) fn follow(self: &Arc<Self>, follower: &RunFollower) -> Feed {
         Feed::of(self.clone(), follower.run_id().to_owned(), follower.run.as_deref())
     }
 
@@ -74,7 +74,7 @@ impl Engine {
     pub(crate) async fn list(
         self: &Arc<Self>,
         caller: Option<&Identity>,
-        page: &Page<'_>,
+        page: &RunPageRequest<'_>,
     ) -> Result<v1::ListRunsResponse, Error> {
         let before = &page.request.before_run_id;
         if !before.is_empty() && self.may_read(caller, before).await?.is_none() {

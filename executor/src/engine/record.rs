@@ -11,12 +11,12 @@ use futures::future::{OptionFuture, join_all};
 use switchyard_proto::v1::DeploymentState as State;
 use tokio::time::{Instant, timeout_at};
 
-use self::store::{Attempt, Decoded, Drafts, Written};
+use self::store::{Decoded, Drafts, RevisionWriteAttempt, WrittenRevisions};
 use super::{child::FOLLOWED_BY, intake::Accepted};
 use crate::{
-    actions::Site,
+    actions::ClusterHandle,
     kubernetes::{
-        locks::{Locks, record::OnCluster},
+        locks::{Locks, record::ClusterDeploymentRecord},
         objects::lease,
     },
     plan::{
@@ -25,9 +25,9 @@ use crate::{
     },
     policy::{
         deployment::{
-            Deployment, End,
-            acknowledged::Call,
-            objects::{self, Objects},
+            Deployment, DeploymentResult,
+            acknowledged::ComponentAcknowledgement,
+            objects::{self, CompressedObjectList},
             revisions::Revision,
         },
         responses::failure::{Failure, Reason, capped},
@@ -53,7 +53,7 @@ pub(super) struct Recording {
 }
 
 /// The revision on each cluster, or why it could not be stored; `None` where there is to be none.
-type Stored = Arc<Vec<Option<Result<Written, Failure>>>>;
+type RevisionWriteResults = Arc<Vec<Option<Result<WrittenRevisions, Failure>>>>;
 
 /// Returns what a run says of its deployment on each cluster when it begins.
 pub(super) fn deployments(Accepted { plan, start, .. }: &Accepted, run_id: &str, caller: &str) -> Clusters<Deployment> {
@@ -63,7 +63,7 @@ pub(super) fn deployments(Accepted { plan, start, .. }: &Accepted, run_id: &str,
             !plan.is_empty_for(at) && plan.objects_of(at).all(|object| object.head.metadata.namespace.is_none());
         // If no object names a namespace, only the list of objects can show that two runs with different default namespaces work on
         // the same ones, as they do with cluster-scoped objects.
-        let objects = if names_no_namespace { Objects::pack(&objects::of_plan(plan, at)) } else { None };
+        let objects = if names_no_namespace { CompressedObjectList::pack(&objects::of_plan(plan, at)) } else { None };
         Deployment {
             labels: start.labels.clone().into_iter().collect(),
             caller: caller.to_owned(),
@@ -76,7 +76,7 @@ pub(super) fn deployments(Accepted { plan, start, .. }: &Accepted, run_id: &str,
 }
 
 /// Returns a warning if a plan without a fleet would take back the overrides that clusters have.
-pub(super) fn warning_of_fleet(plan: &Plan, sites: &Clusters<Site>) -> Option<String> {
+pub(super) fn warning_of_fleet(plan: &Plan, sites: &Clusters<ClusterHandle>) -> Option<String> {
     if !plan.deploys() || plan.options.is_rollback || !plan.options.fleet_name.is_empty() {
         return None;
     }
@@ -111,16 +111,16 @@ impl Recording {
     }
 
     /// Stores the plan on the clusters that do not have it.
-    pub(super) async fn store(&self, plan: &Plan, locks: &Locks) -> Stored {
+    pub(super) async fn store(&self, plan: &Plan, locks: &Locks) -> RevisionWriteResults {
         let deadline = Instant::now() + BESIDE;
         let decoded = &Decoded::default();
-        let on = async |(at, record): (usize, &Option<OnCluster>)| {
+        let on = async |(at, record): (usize, &Option<ClusterDeploymentRecord>)| {
             if plan.tests() {
                 return None;
             }
             let record = record.as_ref()?;
             let user = OptionFuture::from(self.asks_clusters.then(|| record.cluster.user()));
-            let attempt = Attempt { plan, decoded, at: at.into(), record, deadline, is_last: false };
+            let attempt = RevisionWriteAttempt { plan, decoded, at: at.into(), record, deadline, is_last: false };
             tokio::join!(self.store_on(attempt), user).0
         };
         let mut all = Vec::new();
@@ -137,7 +137,7 @@ impl Recording {
         }
     }
 
-    async fn store_on(&self, attempt: Attempt<'_>) -> Option<Result<Written, Failure>> {
+    async fn store_on(&self, attempt: RevisionWriteAttempt<'_>) -> Option<Result<WrittenRevisions, Failure>> {
         Some(Box::pin(self.drafts.as_ref()?.store(attempt, &self.deployments[attempt.at])).await)
     }
 
@@ -146,7 +146,7 @@ impl Recording {
         &self,
         plan: &Plan,
         locks: &Locks,
-        (stored, ending): (impl Future<Output = Stored>, &RunEnding),
+        (stored, ending): (impl Future<Output = RevisionWriteResults>, &RunEnding),
         within: Duration,
     ) -> Vec<String> {
         let deadline = Instant::now() + within.min(AT_THE_END);
@@ -167,8 +167,8 @@ impl Recording {
     async fn end_on(
         &self,
         (plan, decoded): (&Plan, &Decoded),
-        (at, record): (ClusterIx, &OnCluster),
-        (mut stored, ending): (Option<Result<Written, Failure>>, &RunEnding),
+        (at, record): (ClusterIx, &ClusterDeploymentRecord),
+        (mut stored, ending): (Option<Result<WrittenRevisions, Failure>>, &RunEnding),
         deadline: Instant,
     ) -> Vec<String> {
         let cluster = &record.cluster;
@@ -177,7 +177,7 @@ impl Recording {
         let has_effect = !matches!(state, State::Untouched | State::RolledBack);
         if has_effect && matches!(stored, Some(Err(_))) {
             // The run may meanwhile have created the revisions' namespace, or given itself the permission to write Secrets there.
-            stored = self.store_on(Attempt { plan, decoded, at, record, deadline, is_last: true }).await;
+            stored = self.store_on(RevisionWriteAttempt { plan, decoded, at, record, deadline, is_last: true }).await;
         }
         if has_effect && let Some(Err(Failure { message, .. })) = &stored {
             warnings.push(capped(&format!(
@@ -202,9 +202,9 @@ impl Recording {
             ..revision
         });
         let call = |&(step, is_acknowledged): &(StepIx, bool)| {
-            Call::of(plan.steps[step].work_on(at)?, is_acknowledged && plan.deploys())
+            ComponentAcknowledgement::of(plan.steps[step].work_on(at)?, is_acknowledged && plan.deploys())
         };
-        let end = End {
+        let end = DeploymentResult {
             undeploys: plan.undeploys(),
             partial: plan.partial,
             state,

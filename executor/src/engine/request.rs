@@ -10,11 +10,11 @@ use super::{
     callers,
     claims::term,
     error::Error,
-    history::{History, Role},
+    history::{History, ProgramKind},
     intake::Accepted,
     permissions::request_key,
     preflight::Preflight,
-    runs::Follower,
+    runs::RunFollower,
     start::start,
     state::Engine,
 };
@@ -24,7 +24,7 @@ use crate::telemetry::attributes;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// What a request must have in common with the run that it joins.
-struct Request {
+struct RequestFingerprint {
     id: String,
     caller: String,
     /// The id among those of all callers.
@@ -46,8 +46,8 @@ impl Engine {
         accepted: Accepted,
         preflight: Preflight,
         is_gone: impl Fn() -> bool + Send + 'static,
-    ) -> Result<Follower, Error> {
-        let request = Request::of(&accepted, &preflight);
+    ) -> Result<RunFollower, Error> {
+        let request = RequestFingerprint::of(&accepted, &preflight);
         let history = preflight.history_for(&accepted.plan);
         // The run of a rollout needs neither this check nor the reservation below. Its task has checked the permission to deploy,
         // also for a dry run, and the claim on the task keeps other executors from starting the same run.
@@ -64,13 +64,13 @@ impl Engine {
         }
         let lock = self.runs.lock_request(&request.key).await;
         if let Some(run) = self.runs.requested(&request.key) {
-            return request.joins(&run.info()).map(|()| Follower::of(run));
+            return request.joins(&run.info()).map(|()| RunFollower::of(run));
         }
         if is_single
             && let Some(history) = &history
             && let Some(run) = request.reserve(self, history).await.map_err(|error| request.refuse(error))?
         {
-            return request.joins(&run).map(|()| Follower::elsewhere(run.run_id));
+            return request.joins(&run).map(|()| RunFollower::elsewhere(run.run_id));
         }
         self.complete(async move {
             let _lock = lock;
@@ -85,13 +85,13 @@ impl Engine {
     /// Runs a start in a task of its own, which goes on if nobody waits for it.
     async fn complete(
         &self,
-        starting: impl Future<Output = Result<Follower, Error>> + Send + 'static,
-    ) -> Result<Follower, Error> {
+        starting: impl Future<Output = Result<RunFollower, Error>> + Send + 'static,
+    ) -> Result<RunFollower, Error> {
         self.tasks.spawn(starting.in_current_span()).await.unwrap_or(Err(Error::Internal))
     }
 }
 
-impl Request {
+impl RequestFingerprint {
     fn of(Accepted { plan, start, .. }: &Accepted, preflight: &Preflight) -> Self {
         let id = start.request_id.clone();
         let caller = callers::name(preflight.caller.as_deref()).to_owned();
@@ -126,8 +126,8 @@ impl Request {
         let run_id = &self.run_id;
         loop {
             // A command makes a new id for each run.
-            let is_ours =
-                history.role == Role::Command || history.counted(store.reserve(&self.key, run_id, term()).await)?;
+            let is_ours = history.role == ProgramKind::Command
+                || history.counted(store.reserve(&self.key, run_id, term()).await)?;
             let found = history.counted(store.requested(&self.key).await)?;
             if found.is_some() {
                 store.unreserve(&self.key, run_id).await.ok();
@@ -140,13 +140,13 @@ impl Request {
     }
 
     /// Frees the request id after a refusal. If the reservation had expired, another executor may have started the run.
-    async fn not_started(&self, history: &History, error: Error) -> Result<Follower, Error> {
+    async fn not_started(&self, history: &History, error: Error) -> Result<RunFollower, Error> {
         if matches!(error, Error::Store(_)) {
             return Err(error);
         }
         history.store.unreserve(&self.key, &self.run_id).await.ok();
         match history.store.requested(&self.key).await {
-            Ok(Some(run)) => self.joins(&run).map(|()| Follower::elsewhere(run.run_id)),
+            Ok(Some(run)) => self.joins(&run).map(|()| RunFollower::elsewhere(run.run_id)),
             Ok(None) | Err(_) => Err(error),
         }
     }

@@ -13,7 +13,7 @@ use crate::{
     kubernetes::objects::{Cluster, rights},
     plan::Plan,
     policy::deployment::{Deployment, describe},
-    store::{self, tasks::Task},
+    store::{self, tasks::StoredTask},
 };
 
 /// Stands for all callers. It is also the name of the caller without authentication, where anybody can abort any rollout.
@@ -64,7 +64,7 @@ impl Reserved {
 
 /// Keeps all callers from the deployment of a rollout's task, in those of its namespaces in which the author may write. Fails if
 /// another rollout has been faster.
-pub(super) async fn extend(history: &History, task: Task, plan: &Plan, cluster: &Cluster) -> Result<(), Error> {
+pub(super) async fn extend(history: &History, task: StoredTask, plan: &Plan, cluster: &Cluster) -> Result<(), Error> {
     let only_cluster = 0.into();
     let deployment = Deployment::of(plan, only_cluster);
     let reservations = against(EVERYBODY, &deployment, &cluster.server);

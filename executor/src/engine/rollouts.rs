@@ -26,12 +26,12 @@ use tokio::sync::Notify;
 
 pub(crate) use self::log::Rollout;
 use super::{
-    history::{History, Role},
+    history::{History, ProgramKind},
     state::Engine,
 };
 use crate::{
     in_use::InUse,
-    store::{rollouts::Key, tasks::OF_SERVERS},
+    store::{rollouts::RolloutKey, tasks::OF_SERVERS},
 };
 
 /// The rollouts of a store, as one executor has them.
@@ -39,7 +39,7 @@ pub(crate) struct Rollouts {
     engine: Arc<Engine>,
     history: Arc<History>,
     /// The rollouts that this executor works on, or that somebody reads here.
-    in_use: InUse<Key, Rollout>,
+    in_use: InUse<RolloutKey, Rollout>,
     /// The queues from which tasks are claimed. Servers share one. Each rollout of a command has its own, so that a command works
     /// only on the rollouts that its user has named.
     queues: Mutex<BTreeSet<i64>>,
@@ -54,8 +54,8 @@ impl Rollouts {
     pub(crate) fn open(engine: &Arc<Engine>) -> Option<Arc<Self>> {
         let history = engine.history.clone()?;
         let queues = Mutex::new(match history.role {
-            Role::Server => BTreeSet::from([OF_SERVERS]),
-            Role::Command => BTreeSet::new(),
+            ProgramKind::Server => BTreeSet::from([OF_SERVERS]),
+            ProgramKind::Command => BTreeSet::new(),
         });
         let rollouts = Arc::new(Self {
             engine: engine.clone(),
@@ -70,7 +70,7 @@ impl Rollouts {
         Some(rollouts)
     }
 
-    fn get(&self, key: Key) -> Arc<Rollout> {
+    fn get(&self, key: RolloutKey) -> Arc<Rollout> {
         self.in_use.get(key.clone(), || {
             let tail = self.engine.rollout_tails.get(key.number, Default::default);
             Rollout::new(key, self.history.clone(), self.wake.clone(), tail)
@@ -79,7 +79,7 @@ impl Rollouts {
 
     /// Has this executor look for the tasks of a rollout now.
     fn take_up(&self, rollout: &Rollout) {
-        if self.history.role == Role::Command {
+        if self.history.role == ProgramKind::Command {
             self.queues.lock().expect("nothing panics while it holds the lock").insert(rollout.key.number);
         }
         self.wake.notify_one();

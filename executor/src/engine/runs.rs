@@ -23,13 +23,13 @@ use super::{
 };
 use crate::{
     in_use::InUse,
-    kubernetes::locks::Conflict,
+    kubernetes::locks::LockConflict,
     plan::Plan,
     policy::deployment::describe,
     run::{driver::Control, journal::Journal, report::Finished},
 };
 
-pub(crate) use self::page::Page;
+pub(crate) use self::page::RunPageRequest;
 
 /// Maximum number of finished runs that are kept.
 const KEPT_RUNS: usize = 100;
@@ -53,11 +53,11 @@ pub(crate) struct Runs {
 }
 
 /// Parameters of a new run.
-pub(crate) struct Entry<'a> {
+pub(crate) struct RunParameters<'a> {
     pub(crate) id: String,
     pub(crate) plan: &'a Plan,
     /// API servers of its clusters, in the plan's order.
-    pub(crate) servers: Vec<Server>,
+    pub(crate) servers: Vec<RunApiServer>,
     pub(crate) trace_id: String,
     /// Request id and labels from the caller.
     pub(crate) start: v1::Start,
@@ -66,18 +66,18 @@ pub(crate) struct Entry<'a> {
     pub(crate) slot: Option<OwnedSemaphorePermit>,
     pub(crate) header: &'a v1::PlanHeader,
     /// What the store has of the run; `None` if it is not stored.
-    pub(crate) stored: Option<Stored>,
+    pub(crate) stored: Option<StoredRunLog>,
 }
 
 /// The API server of one of a run's clusters.
 #[derive(Clone)]
-pub(crate) struct Server {
+pub(crate) struct RunApiServer {
     pub(crate) url: String,
     /// Whether the run holds the design's Lease there.
     pub(crate) is_leased: bool,
 }
 
-impl Server {
+impl RunApiServer {
     /// A gateway serves several clusters at one URL. Two runs of a design that both hold its Lease are on different ones.
     fn may_be(&self, other: &Self) -> bool {
         self.url == other.url && !(self.is_leased && other.is_leased)
@@ -86,7 +86,7 @@ impl Server {
 
 /// What the store has of a run when this executor gets it.
 #[derive(Default)]
-pub(crate) struct Stored {
+pub(crate) struct StoredRunLog {
     pub(crate) events: Vec<Kept<v1::ExecuteResponse>>,
     pub(crate) checkpoints: u64,
 }
@@ -107,19 +107,19 @@ pub(crate) struct Run {
     slot: Mutex<Option<OwnedSemaphorePermit>>,
     header: Kept<v1::PlanHeader>,
     continues_without_client: bool,
-    /// Number of its [`Follower`]s.
+    /// Number of its [`RunFollower`]s.
     followers: AtomicUsize,
     /// API servers that the run changes; empty in a dry run.
-    servers: Vec<Server>,
+    servers: Vec<RunApiServer>,
     pub(crate) journal: Arc<Journal>,
     control: mpsc::Sender<Control>,
     is_cancelled_by_a_caller: AtomicBool,
-    ended: Mutex<Option<Ended>>,
+    ended: Mutex<Option<RunCompletion>>,
 }
 
 /// When and how a run has ended.
 #[derive(Clone, Copy)]
-struct Ended {
+struct RunCompletion {
     time: SystemTime,
     /// The same time by a clock that cannot be set, for the retention.
     instant: Instant,
@@ -127,7 +127,7 @@ struct Ended {
     state: v1::DeploymentState,
 }
 
-impl Ended {
+impl RunCompletion {
     fn now(verdict: v1::Verdict, state: v1::DeploymentState) -> Self {
         Self { time: SystemTime::now(), instant: Instant::now(), verdict, state }
     }
@@ -152,8 +152,8 @@ impl Runs {
     }
 
     /// Adds a run, unless another run of the same design works on one of its clusters.
-    pub(crate) fn begin(&self, entry: Entry<'_>) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
-        let Entry { id, plan, servers, trace_id, start, origin, slot, header, stored } = entry;
+    pub(crate) fn begin(&self, entry: RunParameters<'_>) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
+        let RunParameters { id, plan, servers, trace_id, start, origin, slot, header, stored } = entry;
         let mut runs = self.runs();
         evict(&mut runs);
         let going = runs.values().filter(|run| run.is_going());
@@ -167,7 +167,7 @@ impl Runs {
             let cluster = cluster.clone();
             let run_id = other.id.clone();
             let named = describe(&plan.design.name, &plan.instance, design);
-            Some(Conflict { design: design.into(), named, cluster, run_id, free_in: None })
+            Some(LockConflict { design: design.into(), named, cluster, run_id, free_in: None })
         });
         let conflicts: Vec<_> = conflicts.collect();
         if !conflicts.is_empty() {
@@ -216,7 +216,7 @@ impl Runs {
             followers: AtomicUsize::new(0),
             servers: if plan.dry_run { Vec::new() } else { servers },
             journal: match stored {
-                Some(Stored { events, checkpoints }) => Journal::stored(share, events, checkpoints),
+                Some(StoredRunLog { events, checkpoints }) => Journal::stored(share, events, checkpoints),
                 None => Journal::new(share),
             },
             control,
@@ -283,14 +283,14 @@ fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
 
 /// A caller who has started or joined a run. Dropping it means that the caller is gone: if it was the last one, the run is
 /// cancelled unless it may continue without a client.
-pub(crate) struct Follower {
+pub(crate) struct RunFollower {
     run_id: String,
     /// `None` if only the store has the run.
     pub(crate) run: Option<Arc<Run>>,
     has_left: bool,
 }
 
-impl Follower {
+impl RunFollower {
     pub(super) fn of(run: Arc<Run>) -> Self {
         run.followers.fetch_add(1, Ordering::SeqCst);
         Self { run_id: run.id.clone(), run: Some(run), has_left: false }
@@ -311,12 +311,12 @@ impl Follower {
     }
 
     /// Leaves without affecting the run.
-    pub(crate) fn leave(mut self) {
+    pub(crate) fn detach(mut self) {
         self.has_left = true;
     }
 }
 
-impl Drop for Follower {
+impl Drop for RunFollower {
     fn drop(&mut self) {
         let Some(run) = self.run.take() else { return };
         let others = run.followers.fetch_sub(1, Ordering::SeqCst) - 1;
@@ -353,7 +353,7 @@ impl Run {
     /// Marks the run as ended. `finished` is `None` if it panicked; it then has no verdict.
     pub(crate) fn end(&self, finished: Option<Finished>) {
         let (verdict, state) = finished.map(|finished| (finished.verdict, finished.state)).unwrap_or_default();
-        *self.ended() = Some(Ended::now(verdict, state));
+        *self.ended() = Some(RunCompletion::now(verdict, state));
         *self.slot.lock().expect("nothing panics while it holds the lock") = None;
         self.journal.close();
     }
@@ -362,8 +362,8 @@ impl Run {
     pub(crate) fn info(&self) -> v1::RunInfo {
         let ended = *self.ended();
         // A client can have the summary a moment before the run is marked as ended.
-        let ended =
-            ended.or_else(|| self.journal.summary().map(|summary| Ended::now(summary.verdict(), summary.state())));
+        let ended = ended
+            .or_else(|| self.journal.summary().map(|summary| RunCompletion::now(summary.verdict(), summary.state())));
         v1::RunInfo {
             finished: ended.map(|ended| Timestamp::from(ended.time)),
             verdict: ended.map_or(v1::Verdict::Unspecified, |ended| ended.verdict).into(),
@@ -377,7 +377,7 @@ impl Run {
         self.ended().is_none()
     }
 
-    fn ended(&self) -> MutexGuard<'_, Option<Ended>> {
+    fn ended(&self) -> MutexGuard<'_, Option<RunCompletion>> {
         self.ended.lock().expect("nothing panics while it holds the lock")
     }
 }

@@ -1,4 +1,4 @@
-//! The phases between an accepted plan and the task of its run. [`Start::new_run`] and [`Start::resumed_run`] give their order.
+//! The phases between an accepted plan and the task of its run. [`StartingRun::new_run`] and [`StartingRun::resumed_run`] give their order.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -20,16 +20,16 @@ use super::{
     intake::{Accepted, stored::Parts},
     locks, log,
     permissions::Origin,
-    preflight::{self, CHECK_TIMEOUT, Checked, Preflight},
+    preflight::{self, CHECK_TIMEOUT, Preflight, PreflightResult},
     record::{self, Recording},
     reservations::{self, Reserved},
-    runs::{Entry, Follower, Run, Server, Stored},
+    runs::{Run, RunApiServer, RunFollower, RunParameters, StoredRunLog},
     state::Engine,
-    task::Task,
+    task::RunTask,
 };
 use crate::{
-    actions::{Changed, Context, Direct, Site},
-    kubernetes::{locks::Locks, objects::lease::Leave},
+    actions::{Changed, ClusterHandle, Context, DirectActions},
+    kubernetes::{locks::Locks, objects::lease::ReleaseReason},
     policy::{
         deployment::Deployment,
         resume::{ResumeState, inherited},
@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// A run that is being started.
-struct Start {
+struct StartingRun {
     engine: Arc<Engine>,
     accepted: Accepted,
     preflight: Preflight,
@@ -59,7 +59,7 @@ struct Start {
 pub(super) struct Resumed {
     pub(super) claim: Arc<HeldClaim>,
     pub(super) earlier: Arc<ResumeState>,
-    pub(super) stored: Stored,
+    pub(super) stored: StoredRunLog,
     pub(super) trace_id: String,
     /// Reason of a cancel that the run had received when it was claimed.
     pub(super) cancel: Option<String>,
@@ -70,8 +70,8 @@ pub(super) async fn start(
     accepted: Accepted,
     preflight: Preflight,
     is_gone: impl Fn() -> bool,
-) -> Result<Follower, Error> {
-    let mut start = Start::new(accepted, preflight);
+) -> Result<RunFollower, Error> {
+    let mut start = StartingRun::new(accepted, preflight);
     let started = start.new_run(is_gone).await;
     if let Err(error) = &started {
         // The caller goes on to join the run that has taken its request id.
@@ -85,13 +85,13 @@ pub(super) async fn start(
 
 /// Continues a run that another executor has begun.
 pub(super) async fn resume(accepted: Accepted, preflight: Preflight, resumed: Resumed) -> Result<(), Error> {
-    let mut start = Start::new(accepted, preflight);
+    let mut start = StartingRun::new(accepted, preflight);
     let Err(error) = start.resumed_run(resumed).await else { return Ok(()) };
     start.unlock().await;
     Err(if start.engine.shutdown.is_draining() { Error::ShuttingDown } else { error })
 }
 
-impl Start {
+impl StartingRun {
     fn new(accepted: Accepted, preflight: Preflight) -> Self {
         let engine = preflight.engine.clone();
         let locks = Locks::none(engine.tasks.clone(), Vec::new());
@@ -100,7 +100,7 @@ impl Start {
         Self { engine, accepted, preflight, slot: None, span: Span::none(), locks, recording, _awaited }
     }
 
-    async fn new_run(&mut self, is_gone: impl Fn() -> bool) -> Result<Follower, Error> {
+    async fn new_run(&mut self, is_gone: impl Fn() -> bool) -> Result<RunFollower, Error> {
         let history = self.preflight.history_for(&self.accepted.plan);
         self.slot = self.engine.callers.slot(self.preflight.caller.as_deref())?;
         let checked = self.check_with_rollouts(history.as_deref()).await?;
@@ -111,7 +111,8 @@ impl Start {
         }
         let direct = self.hold_to_expectations(&checked).await?;
         let trace_id = telemetry::trace_id_of(&self.span).unwrap_or_default();
-        let stored = history.is_some().then(|| Stored { events: Vec::new(), checkpoints: checkpoints.len() as u64 });
+        let stored =
+            history.is_some().then(|| StoredRunLog { events: Vec::new(), checkpoints: checkpoints.len() as u64 });
         let (run, controls) = self.admit(&checked, trace_id, stored)?;
         let claim = match history {
             Some(history) => {
@@ -119,7 +120,7 @@ impl Start {
             }
             None => None,
         };
-        let follower = Follower::of(run.clone());
+        let follower = RunFollower::of(run.clone());
         self.task(run, controls, claim, Arc::new(earlier)).spawn(checked, direct);
         Ok(follower)
     }
@@ -152,14 +153,14 @@ impl Start {
     }
 
     /// Completes the checks of the clusters, and begins the run's span, which also records their failure.
-    async fn check(&mut self) -> Result<Checked, Error> {
+    async fn check(&mut self) -> Result<PreflightResult, Error> {
         let checked = self.preflight.finish(&self.accepted).await;
         self.span = log::span(&self.preflight.run_id, self.caller(), &self.accepted);
         checked
     }
 
     /// Like [`check`](Self::check), and fails if the run would change a deployment that an open rollout has reserved.
-    async fn check_with_rollouts(&mut self, history: Option<&History>) -> Result<Checked, Error> {
+    async fn check_with_rollouts(&mut self, history: Option<&History>) -> Result<PreflightResult, Error> {
         let plan = self.accepted.plan.clone();
         let may_disturb_rollout = !plan.dry_run && !plan.tests() && self.preflight.child.is_none();
         let reserved = async {
@@ -173,7 +174,7 @@ impl Start {
         let reserved = reserved?;
         if !reserved.is_empty() {
             let runs = plan.by_design(|at| Deployment::of(&plan, at));
-            for (Site { cluster, .. }, run) in checked.sites.iter().zip(&runs) {
+            for (ClusterHandle { cluster, .. }, run) in checked.sites.iter().zip(&runs) {
                 reserved.check_free(self.caller(), run, &cluster.name, &cluster.server)?;
             }
         }
@@ -181,7 +182,7 @@ impl Start {
             && child.reserves
             && let Some(history) = history
         {
-            for Site { cluster, .. } in checked.sites.iter() {
+            for ClusterHandle { cluster, .. } in checked.sites.iter() {
                 Box::pin(reservations::extend(history, child.task, &plan, cluster))
                     .instrument(self.span.clone())
                     .await?;
@@ -192,8 +193,9 @@ impl Start {
 
     /// Returns the checkpoints that the run of a rollout begins with, and what they say. Fails if a run from outside the rollout has
     /// worked on the cluster.
-    async fn begin_child(&self, checked: &Checked) -> Result<(Vec<Bytes>, ResumeState), Error> {
-        let Some((child, Site { cluster, .. })) = self.preflight.child.as_ref().zip(checked.sites.first()) else {
+    async fn begin_child(&self, checked: &PreflightResult) -> Result<(Vec<Bytes>, ResumeState), Error> {
+        let Some((child, ClusterHandle { cluster, .. })) = self.preflight.child.as_ref().zip(checked.sites.first())
+        else {
             return Ok(Default::default());
         };
         // Without Leases there is no record to check.
@@ -220,7 +222,7 @@ impl Start {
     }
 
     /// Locks the clusters. `epoch` is the number of the run's owner; 0 if it is not stored.
-    async fn lock(&mut self, Checked { sites, .. }: &Checked, epoch: u32) -> Result<(), Error> {
+    async fn lock(&mut self, PreflightResult { sites, .. }: &PreflightResult, epoch: u32) -> Result<(), Error> {
         let engine = &self.engine;
         let plan = &self.accepted.plan;
         if engine.shutdown.is_draining() {
@@ -238,14 +240,14 @@ impl Start {
     }
 
     async fn unlock(&self) {
-        self.locks.release(Duration::MAX, Leave::NotBegun).await;
+        self.locks.release(Duration::MAX, ReleaseReason::NotBegun).await;
     }
 
     /// Learns what has happened since the run lost its owner: a later run of its design, which is an error, or a cancel, whose
     /// reason is returned.
     async fn catch_up(
         &self,
-        checked: &Checked,
+        checked: &PreflightResult,
         history: &History,
         cancel: Option<String>,
     ) -> Result<Option<String>, Error> {
@@ -266,11 +268,19 @@ impl Start {
     }
 
     /// Returns the run's direct path, unless an object is no longer as the caller observed it.
-    async fn hold_to_expectations(&self, Checked { sites, secrets, .. }: &Checked) -> Result<Direct, Error> {
+    async fn hold_to_expectations(
+        &self,
+        PreflightResult { sites, secrets, .. }: &PreflightResult,
+    ) -> Result<DirectActions, Error> {
         let engine = &self.engine;
         let Accepted { plan, expected, .. } = &self.accepted;
         let cx = Context::new(plan.clone(), sites.clone(), secrets.clone(), engine.default_objects.clone());
-        let mut direct = Direct::new(cx, self.locks.past.clone().into(), engine.budget.clone(), !expected.is_empty());
+        let mut direct = DirectActions::new(
+            cx,
+            self.locks.design_history.clone().into(),
+            engine.budget.clone(),
+            !expected.is_empty(),
+        );
         if expected.is_empty() {
             return Ok(direct);
         }
@@ -285,16 +295,18 @@ impl Start {
     /// Adds the run to those of this executor. `stored` is what the store has of it; `None` if it is not stored.
     fn admit(
         &mut self,
-        checked: &Checked,
+        checked: &PreflightResult,
         trace_id: String,
-        stored: Option<Stored>,
+        stored: Option<StoredRunLog>,
     ) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
         let Accepted { plan, access, start, header, .. } = &mut self.accepted;
         let origin =
             self.preflight.caller.as_ref().map(|caller| Origin::new(&caller.name, plan.clusters.iter().zip(&*access)));
-        let server =
-            |Site { cluster, .. }: &Site| Server { url: cluster.server.clone(), is_leased: cluster.is_leased() };
-        self.engine.runs.begin(Entry {
+        let server = |ClusterHandle { cluster, .. }: &ClusterHandle| RunApiServer {
+            url: cluster.server.clone(),
+            is_leased: cluster.is_leased(),
+        };
+        self.engine.runs.begin(RunParameters {
             id: self.preflight.run_id.clone(),
             plan,
             servers: checked.sites.iter().map(server).collect(),
@@ -318,7 +330,7 @@ impl Start {
         if let Some(identity) = self.preflight.caller.as_deref().cloned() {
             secrets = StoredCaller { identity, impersonated: self.engine.callers.impersonates }.before(&secrets);
         }
-        let plan = store::Plan { head, steps };
+        let plan = store::EncodedPlan { head, steps };
         let header = self.accepted.header.clone();
         let request_id = run.request_key.clone();
         let contexts = run.origin.contexts.clone();
@@ -351,7 +363,7 @@ impl Start {
         controls: mpsc::Receiver<Control>,
         claim: Option<Arc<HeldClaim>>,
         earlier: Arc<ResumeState>,
-    ) -> Task {
+    ) -> RunTask {
         let Accepted { plan, header, share, .. } = &mut self.accepted;
         let plan = plan.clone();
         let options = header.options.take();
@@ -361,7 +373,7 @@ impl Start {
         let span = self.span.clone();
         self.recording.follow(&earlier);
         let recording = mem::take(&mut self.recording);
-        Task { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span }
+        RunTask { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span }
     }
 
     fn caller(&self) -> &str {

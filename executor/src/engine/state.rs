@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use switchyard_service::{budget::Budget, shutdown::Shutdown};
 use tokio_util::task::TaskTracker;
 
-use super::{callers::Callers, history::History, runs::Runs, stored_run::StoredRun, tail::Tail};
+use super::{callers::Callers, history::History, runs::Runs, stored_run::StoredRun, tail::LogLength};
 use crate::{
     clients::{
         adapter::{Adapters, allow::AddressPattern},
@@ -14,12 +14,12 @@ use crate::{
     },
     in_use::InUse,
     kubernetes::{
-        client::{access::Access, discovery::Known, kept::KeptConnections},
+        client::{access::Access, discovery::DiscoveryCache, kept::KeptConnections},
         locks::Locking,
         objects::{contents::DefaultObjects, lease::LeftBehind},
     },
-    policy::readiness::Rules,
-    run::limit::Limits,
+    policy::readiness::HealthRules,
+    run::limit::ServerLimits,
 };
 
 /// What an engine works with.
@@ -31,7 +31,7 @@ pub(crate) struct Config {
     pub(crate) helm: Helm,
     pub(crate) prometheus: prometheus::Servers,
     /// Health rules of the installation.
-    pub(crate) rules: Rules,
+    pub(crate) rules: HealthRules,
     /// Objects that controllers create in every namespace.
     pub(crate) default_objects: DefaultObjects,
     /// Namespace of the Leases; `None` locks within this process only.
@@ -64,20 +64,20 @@ pub(crate) struct Engine {
     pub(super) runs: Runs,
     pub(super) history: Option<Arc<History>>,
     /// Kinds of the clusters, as discovered by earlier runs.
-    pub(super) known: Known,
+    pub(super) known: DiscoveryCache,
     pub(crate) kept_connections: KeptConnections,
     pub(super) default_objects: Arc<DefaultObjects>,
-    pub(super) rules: Arc<Rules>,
+    pub(super) rules: Arc<HealthRules>,
     pub(super) adapters: Arc<Adapters>,
     pub(super) adapter_allow: Vec<AddressPattern>,
     pub(super) prometheus: prometheus::Servers,
     pub(super) locking: Option<Locking>,
-    pub(super) limits: Limits,
+    pub(super) limits: ServerLimits,
     pub(super) grace: Duration,
     /// The stored runs that are being read, by id.
     pub(super) stored_runs: InUse<String, StoredRun>,
     /// The tails of the rollouts that are being read or worked on, by their number in the store.
-    pub(super) rollout_tails: InUse<i64, Tail>,
+    pub(super) rollout_tails: InUse<i64, LogLength>,
 }
 
 impl Engine {
@@ -93,7 +93,7 @@ impl Engine {
             shutdown: config.shutdown,
             history: config.history.map(Arc::new),
             callers: config.callers,
-            known: Known::default(),
+            known: DiscoveryCache::default(),
             kept_connections: KeptConnections::default(),
             default_objects: Arc::new(config.default_objects),
             rules: Arc::new(config.rules),
@@ -101,7 +101,7 @@ impl Engine {
             adapter_allow: config.adapter_allow,
             prometheus: config.prometheus,
             locking: config.lock_namespace.map(locking),
-            limits: Limits::default(),
+            limits: ServerLimits::default(),
             grace: config.grace,
             stored_runs: InUse::default(),
             rollout_tails: InUse::default(),

@@ -8,16 +8,16 @@ use tokio::sync::Mutex;
 
 use super::{
     history::History,
-    tail::{Attempt, Tail},
+    tail::{LogLength, LogReadResult},
 };
-use crate::store::{self, Events};
+use crate::store::{self, EventPage};
 
 /// Size of the events that are kept beside those of the last read, in bytes. A reader further behind asks the store.
 const KEPT_BYTES: usize = 1 << 20;
 
 pub(super) struct StoredRun {
     run_id: String,
-    pub(super) tail: Tail,
+    pub(super) tail: LogLength,
     /// Locked during a request, so that the other readers find its result.
     cache: Mutex<Cache>,
 }
@@ -25,12 +25,12 @@ pub(super) struct StoredRun {
 #[derive(Default)]
 struct Cache {
     /// The latest last.
-    batches: VecDeque<Batch>,
+    batches: VecDeque<EventBatch>,
     /// The number of all events and the verdict, once a reader has reached the end.
     end: Option<(u64, v1::Verdict)>,
 }
 
-struct Batch {
+struct EventBatch {
     after: u64,
     events: Vec<Kept<v1::ExecuteResponse>>,
     bytes: usize,
@@ -38,7 +38,7 @@ struct Batch {
 
 impl StoredRun {
     pub(super) fn new(run_id: String) -> Self {
-        Self { run_id, tail: Tail::default(), cache: Mutex::default() }
+        Self { run_id, tail: LogLength::default(), cache: Mutex::default() }
     }
 
     /// Returns the run's last sequence number, or a known one that is `enough`; `None` if there is no such run.
@@ -60,46 +60,50 @@ impl StoredRun {
     }
 
     /// Waits for events after this sequence number, or for the end of the run. Returns `None` if there is no such run.
-    pub(super) async fn next(&self, history: &History, after: u64) -> Result<Option<Events>, store::Error> {
+    pub(super) async fn next(&self, history: &History, after: u64) -> Result<Option<EventPage>, store::Error> {
         let attempt = || async move {
-            if self.tail.has_news(after) { self.read(history, after).await } else { Ok(Attempt::UpToDate) }
+            if self.tail.has_news(after) { self.read(history, after).await } else { Ok(LogReadResult::UpToDate) }
         };
         self.tail.follow(attempt).await
     }
 
     /// Like [`next`](Self::next), without waiting.
-    pub(super) async fn read(&self, history: &History, after: u64) -> Result<Attempt<Option<Events>>, store::Error> {
+    pub(super) async fn read(
+        &self,
+        history: &History,
+        after: u64,
+    ) -> Result<LogReadResult<Option<EventPage>>, store::Error> {
         let reading = async {
             let mut cache = self.cache.lock().await;
             if let Some(known) = cache.after(after) {
-                return Ok(Attempt::Found(Some(known)));
+                return Ok(LogReadResult::Found(Some(known)));
             }
             let Some(found) = history.counted(history.store.events(&self.run_id, after).await)? else {
-                return Ok(Attempt::Found(None));
+                return Ok(LogReadResult::Found(None));
             };
             cache.add(after, &found);
             let is_nothing = found.events.is_empty() && found.verdict.is_none();
-            Ok(if is_nothing { Attempt::TooEarly } else { Attempt::Found(Some(found)) })
+            Ok(if is_nothing { LogReadResult::TooEarly } else { LogReadResult::Found(Some(found)) })
         };
         self.tail.unless_failed(reading).await
     }
 }
 
 impl Cache {
-    fn after(&self, after: u64) -> Option<Events> {
+    fn after(&self, after: u64) -> Option<EventPage> {
         if let Some((last, verdict)) = self.end
             && last == after
         {
-            return Some(Events { events: Vec::new(), verdict: Some(verdict) });
+            return Some(EventPage { events: Vec::new(), verdict: Some(verdict) });
         }
         self.batches.iter().rev().find_map(|batch| {
             let first = usize::try_from(after.checked_sub(batch.after)?).ok()?;
             let events = batch.events.get(first..)?;
-            (!events.is_empty()).then(|| Events { events: events.to_vec(), verdict: None })
+            (!events.is_empty()).then(|| EventPage { events: events.to_vec(), verdict: None })
         })
     }
 
-    fn add(&mut self, after: u64, Events { events, verdict }: &Events) {
+    fn add(&mut self, after: u64, EventPage { events, verdict }: &EventPage) {
         if events.is_empty() {
             self.end = verdict.map(|verdict| (after, verdict));
             return;
@@ -111,6 +115,6 @@ impl Cache {
             kept -= oldest.bytes;
         }
         let bytes = events.iter().map(|event| event.encoded_len() + size_of_val(event)).sum();
-        self.batches.push_back(Batch { after, events: events.clone(), bytes });
+        self.batches.push_back(EventBatch { after, events: events.clone(), bytes });
     }
 }

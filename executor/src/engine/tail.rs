@@ -1,6 +1,6 @@
 //! Waits for the next events in the stored log of a run or a rollout.
 //!
-//! All readers of a log in this executor share its [`Tail`], which the one [poll](super::poll) keeps current. So a reader sends
+//! All readers of a log in this executor share its [`LogLength`], which the one [poll](super::poll) keeps current. So a reader sends
 //! no request to the store while nothing happens.
 
 use std::time::Duration;
@@ -19,10 +19,10 @@ const OUTAGE: Duration = Duration::from_secs(30);
 
 /// How long a log is known to be. The log of a run counts events, and that of a rollout counts rows.
 #[derive(Default)]
-pub(super) struct Tail(watch::Sender<Known>);
+pub(super) struct LogLength(watch::Sender<TailState>);
 
 #[derive(Clone, Default, PartialEq)]
-struct Known {
+struct TailState {
     /// `None` until the store has shown the log.
     length: Option<u64>,
     /// Whether the log has ended. It may then be longer than `length`, since polls see only logs that are open.
@@ -32,7 +32,7 @@ struct Known {
 }
 
 /// What one attempt to read a log has found.
-pub(super) enum Attempt<T> {
+pub(super) enum LogReadResult<T> {
     Found(T),
     /// The reader has all that the tail knows of.
     UpToDate,
@@ -46,25 +46,25 @@ pub(super) struct Outage {
     since: Option<Instant>,
 }
 
-impl Tail {
+impl LogLength {
     pub(super) fn length(&self) -> Option<u64> {
         self.0.borrow().length
     }
 
     pub(super) fn set_length(&self, length: u64) {
-        self.update(|_| Known { length: Some(length), has_ended: false, failure: None });
+        self.update(|_| TailState { length: Some(length), has_ended: false, failure: None });
     }
 
     pub(super) fn set_ended(&self) {
-        self.update(|known| Known { length: known.length, has_ended: true, failure: None });
+        self.update(|known| TailState { length: known.length, has_ended: true, failure: None });
     }
 
     pub(super) fn set_failure(&self, error: store::Error) {
-        self.update(|known| Known { failure: Some(error), ..known.clone() });
+        self.update(|known| TailState { failure: Some(error), ..known.clone() });
     }
 
     /// Wakes the readers only if something has changed.
-    fn update(&self, new: impl FnOnce(&Known) -> Known) {
+    fn update(&self, new: impl FnOnce(&TailState) -> TailState) {
         self.0.send_if_modified(|known| {
             let new = new(known);
             let has_changed = *known != new;
@@ -82,19 +82,19 @@ impl Tail {
     /// Repeats `attempt` until it finds something: whenever the tail changes, and throughout a short outage of the store.
     pub(super) async fn follow<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, store::Error>
     where
-        F: Future<Output = Result<Attempt<T>, store::Error>>,
+        F: Future<Output = Result<LogReadResult<T>, store::Error>>,
     {
         // Subscribed before the first attempt, so that a change during an attempt is not missed.
         let mut changes = self.0.subscribe();
         let mut outage = Outage::default();
         loop {
             match attempt().await {
-                Ok(Attempt::Found(found)) => return Ok(found),
-                Ok(Attempt::UpToDate) => {
+                Ok(LogReadResult::Found(found)) => return Ok(found),
+                Ok(LogReadResult::UpToDate) => {
                     outage.end();
                     changes.changed().await.ok();
                 }
-                Ok(Attempt::TooEarly) => {
+                Ok(LogReadResult::TooEarly) => {
                     outage.end();
                     sleep(POLL).await;
                 }
@@ -149,12 +149,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn reader_asks_again_only_when_the_tail_has_changed() {
-        let tail = Tail::default();
+        let tail = LogLength::default();
         tail.set_length(1);
         let attempts = Cell::new(0);
         let reading = tail.follow(|| {
             attempts.set(attempts.get() + 1);
-            ready(Ok(if tail.has_news(1) { Attempt::Found(()) } else { Attempt::UpToDate }))
+            ready(Ok(if tail.has_news(1) { LogReadResult::Found(()) } else { LogReadResult::UpToDate }))
         });
         let polling = async {
             for length in [1, 1, 2] {
@@ -169,10 +169,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn reader_waits_for_an_outage_until_it_or_the_poll_has_waited_long_enough() {
-        let tail = Tail::default();
+        let tail = LogLength::default();
         let waited = async |error: store::Error| {
             let began = Instant::now();
-            let result = tail.follow(|| ready(Err::<Attempt<()>, _>(error.clone()))).await;
+            let result = tail.follow(|| ready(Err::<LogReadResult<()>, _>(error.clone()))).await;
             assert_eq!(result, Err(error));
             began.elapsed().as_secs()
         };

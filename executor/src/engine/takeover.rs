@@ -16,18 +16,18 @@ use super::{
     callers::{self, StoredCaller},
     claims::{self, HeldClaim},
     error::Error,
-    history::{self, History, Role},
+    history::{self, History, ProgramKind},
     intake::{self, Accepted},
     log,
     preflight::Preflight,
-    runs::{self, Stored},
+    runs::{self, StoredRunLog},
     start::{self, Resumed},
     state::Engine,
 };
 use crate::{
     policy::{self, resume::ResumeState},
     run::{journal::Journal, report::RunIds, resume},
-    store::{self, Claimed, Owners, Progress},
+    store::{self, Claimed, FormerOwnerCounts, StoredProgress},
     telemetry::attributes,
 };
 
@@ -44,7 +44,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 /// What becomes of a run whose owner is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Decision {
+enum TakeoverDecision {
     Continue,
     End,
     /// It has failed, and is continued only to be rolled back.
@@ -68,19 +68,21 @@ impl From<store::Error> for Postponed {
 
 /// `lost` is the number of executors that the run has lost. `goes_on` states whether it continues without its client or is due to
 /// be rolled back, and `rolls_back` whether a failure is rolled back.
-fn decide(role: Role, lost: u32, goes_on: bool, rolls_back: bool) -> Decision {
+fn decide(role: ProgramKind, lost: u32, goes_on: bool, rolls_back: bool) -> TakeoverDecision {
     match role {
-        Role::Server if goes_on && lost <= MAX_TAKEOVERS => Decision::Continue,
-        Role::Server if goes_on && rolls_back && lost <= MAX_TAKEOVERS + FOR_ROLLBACK => Decision::RollBack,
-        Role::Server if goes_on => Decision::GiveUp,
-        Role::Server | Role::Command => Decision::End,
+        ProgramKind::Server if goes_on && lost <= MAX_TAKEOVERS => TakeoverDecision::Continue,
+        ProgramKind::Server if goes_on && rolls_back && lost <= MAX_TAKEOVERS + FOR_ROLLBACK => {
+            TakeoverDecision::RollBack
+        }
+        ProgramKind::Server if goes_on => TakeoverDecision::GiveUp,
+        ProgramKind::Server | ProgramKind::Command => TakeoverDecision::End,
     }
 }
 
 /// Returns the store for reading. A command does not look for abandoned runs all the time, so it ends them now.
 pub(super) async fn history_to_read(engine: &Arc<Engine>) -> Option<&Arc<History>> {
     let history = engine.history.as_ref()?;
-    while history.role == Role::Command
+    while history.role == ProgramKind::Command
         && let Some((claim, claimed)) = HeldClaim::of_abandoned_run(history).await
     {
         engine.tasks.spawn(take_over(engine.clone(), claim, claimed)).await.ok();
@@ -89,11 +91,11 @@ pub(super) async fn history_to_read(engine: &Arc<Engine>) -> Option<&Arc<History
 }
 
 /// A run as its earlier owners have left it.
-struct Found {
+struct AbandonedRun {
     accepted: Accepted,
     caller: Option<StoredCaller>,
     earlier: ResumeState,
-    stored: Stored,
+    stored: StoredRunLog,
 }
 
 /// Continues a run or ends it. If neither is possible now, the next takeover tries again.
@@ -102,7 +104,7 @@ pub(super) async fn take_over(engine: Arc<Engine>, claim: Arc<HeldClaim>, Claime
     let (Postponed::Waits(why) | Postponed::Failed(why)) = &postponed;
     tracing::warn!({ attributes::RUN_ID } = claim.stored.run_id, why, "cannot take the run over now");
     if let Postponed::Failed(_) = postponed {
-        claim.leave(true, &engine.shutdown).await;
+        claim.abandon(true, &engine.shutdown).await;
     } else {
         engine.shutdown.token().run_until_cancelled(sleep(PAUSE)).await;
         claim.release(&engine.shutdown).await;
@@ -117,7 +119,7 @@ async fn continue_or_end(
     let history = &claim.history;
     let run_id = &claim.stored.run_id;
     let epoch = claim.stored.epoch;
-    let Owners { lost, failed } = history.counted(history.store.enter(&claim.stored).await)?;
+    let FormerOwnerCounts { lost, failed } = history.counted(history.store.enter(&claim.stored).await)?;
     tracing::info!({ attributes::RUN_ID } = run_id, epoch, takeovers = lost, "taking the run over");
     let Some(info) = &history.counted(history.store.find(run_id).await)? else { return Ok(()) };
     let mut found = match load(engine, history, info).await {
@@ -130,7 +132,7 @@ async fn continue_or_end(
     let plan = &found.accepted.plan;
     let started = info.started.and_then(|time| SystemTime::try_from(time).ok());
     if started < history.restored_at {
-        found.earlier.doubt_the_rest(plan);
+        found.earlier.mark_rest_indeterminate(plan);
         let why = "the store was restored from a backup (--restored-at), so the run may have got further than it shows";
         return end(engine, claim, info, Some(found), why, false).await;
     }
@@ -139,10 +141,12 @@ async fn continue_or_end(
     let has_caller = found.caller.is_some();
     let too_often = format!("the run has lost its executor after {MAX_TAKEOVERS} takeovers");
     match decide(history.role, lost, plan.options.continues_without_client || is_due, rolls_back) {
-        Decision::End => return end(engine, claim, info, Some(found), "the run's executor was lost", false).await,
-        Decision::GiveUp => return end(engine, claim, info, Some(found), &too_often, true).await,
-        Decision::RollBack => found.earlier.given_up = Some(too_often),
-        Decision::Continue => {}
+        TakeoverDecision::End => {
+            return end(engine, claim, info, Some(found), "the run's executor was lost", false).await;
+        }
+        TakeoverDecision::GiveUp => return end(engine, claim, info, Some(found), &too_often, true).await,
+        TakeoverDecision::RollBack => found.earlier.given_up = Some(too_often),
+        TakeoverDecision::Continue => {}
     }
     let Err(error) = carry_on(engine, claim.clone(), info, found, cancel).await else {
         history.metrics.taken_over(true);
@@ -151,7 +155,7 @@ async fn continue_or_end(
     let (why, gives_up) = after_refusal(&error, failed + 1, (rolls_back, has_caller))?;
     let mut found = load(engine, history, info).await.map_err(|error| Postponed::Waits(error.to_string()))?;
     if let Error::AlreadyEnded(_) = error {
-        found.earlier.doubt_the_rest(&found.accepted.plan);
+        found.earlier.mark_rest_indeterminate(&found.accepted.plan);
     }
     let why = format!("the run's executor was lost, and the run cannot be continued: {why}");
     end(engine, claim, info, Some(found), &why, gives_up).await
@@ -207,15 +211,20 @@ impl NotLoaded {
     }
 }
 
-async fn load(engine: &Engine, history: &History, info: &v1::RunInfo) -> Result<Found, NotLoaded> {
+async fn load(engine: &Engine, history: &History, info: &v1::RunInfo) -> Result<AbandonedRun, NotLoaded> {
     let plan = history.counted(history.store.plan(&info.run_id).await)?.ok_or(NotLoaded::PlanGone)?;
     let progress = history.counted(history.store.progress(&info.run_id).await)?;
     read(engine.budget.share(usize::MAX), info, &plan, progress)
 }
 
 /// Decodes what the store has of a run.
-fn read(share: Share, info: &v1::RunInfo, plan: &store::Plan, progress: Progress) -> Result<Found, NotLoaded> {
-    let Progress { secrets, events, checkpoints } = progress;
+fn read(
+    share: Share,
+    info: &v1::RunInfo,
+    plan: &store::EncodedPlan,
+    progress: StoredProgress,
+) -> Result<AbandonedRun, NotLoaded> {
+    let StoredProgress { secrets, events, checkpoints } = progress;
     let (caller, secrets) = StoredCaller::split(&secrets)?;
     let mut accepted = intake::stored::restore(share, &plan.head, &plan.steps, secrets)?;
     accepted.start.labels = info.labels.clone();
@@ -224,7 +233,12 @@ fn read(share: Share, info: &v1::RunInfo, plan: &store::Plan, progress: Progress
         accepted.compare_only();
     }
     let earlier = resume::load(&accepted.plan, &events, &checkpoints)?;
-    Ok(Found { accepted, caller, earlier, stored: Stored { events, checkpoints: checkpoints.len() as u64 } })
+    Ok(AbandonedRun {
+        accepted,
+        caller,
+        earlier,
+        stored: StoredRunLog { events, checkpoints: checkpoints.len() as u64 },
+    })
 }
 
 /// Continues the run in this executor.
@@ -232,7 +246,7 @@ async fn carry_on(
     engine: &Arc<Engine>,
     claim: Arc<HeldClaim>,
     info: &v1::RunInfo,
-    Found { accepted, caller, earlier, stored }: Found,
+    AbandonedRun { accepted, caller, earlier, stored }: AbandonedRun,
     cancel: Option<String>,
 ) -> Result<(), Error> {
     // This executor may itself be the earlier owner, and still be stopping.
@@ -260,12 +274,12 @@ async fn end(
     engine: &Engine,
     claim: &HeldClaim,
     info: &v1::RunInfo,
-    found: Option<Found>,
+    found: Option<AbandonedRun>,
     why: &str,
     gives_up: bool,
 ) -> Result<(), Postponed> {
     let (found, events, checkpoints) = match found {
-        Some(Found { accepted, earlier, stored, .. }) => {
+        Some(AbandonedRun { accepted, earlier, stored, .. }) => {
             (Some((accepted.plan, Arc::new(earlier))), stored.events, stored.checkpoints)
         }
         // Nobody reads this journal, so only the number of its events matters.
@@ -296,16 +310,29 @@ mod tests {
     fn only_a_server_continues_a_run_and_only_three_times() {
         let decided =
             |role, goes_on| (0..=4).map(|takeovers| decide(role, takeovers, goes_on, false)).collect::<Vec<_>>();
-        assert_eq!(decided(Role::Server, true), [&[Decision::Continue; 4][..], &[Decision::GiveUp]].concat());
-        for (role, goes_on) in [(Role::Server, false), (Role::Command, true), (Role::Command, false)] {
-            assert_eq!(decided(role, goes_on), [Decision::End; 5]);
+        assert_eq!(
+            decided(ProgramKind::Server, true),
+            [&[TakeoverDecision::Continue; 4][..], &[TakeoverDecision::GiveUp]].concat()
+        );
+        for (role, goes_on) in
+            [(ProgramKind::Server, false), (ProgramKind::Command, true), (ProgramKind::Command, false)]
+        {
+            assert_eq!(decided(role, goes_on), [TakeoverDecision::End; 5]);
         }
     }
 
     #[test]
     fn a_run_that_has_lost_too_many_executors_gets_two_more_for_its_rollback() {
-        let decided = [3, 4, 5, 6].map(|lost| decide(Role::Server, lost, true, true));
-        assert_eq!(decided, [Decision::Continue, Decision::RollBack, Decision::RollBack, Decision::GiveUp]);
+        let decided = [3, 4, 5, 6].map(|lost| decide(ProgramKind::Server, lost, true, true));
+        assert_eq!(
+            decided,
+            [
+                TakeoverDecision::Continue,
+                TakeoverDecision::RollBack,
+                TakeoverDecision::RollBack,
+                TakeoverDecision::GiveUp
+            ]
+        );
     }
 
     #[test]
@@ -327,14 +354,14 @@ mod tests {
         let mut parts = intake::tests::plan_with(vec![intake::tests::step("a", &[])], |_| ()).into_iter();
         let accepted = parts.find_map(|part| intake.take(Some(part)).unwrap()).unwrap();
         let intake::stored::Parts { head, steps, secrets } = accepted.parts.unwrap();
-        let plan = store::Plan { head, steps };
-        let is_in_doubt = |comparison| {
+        let plan = store::EncodedPlan { head, steps };
+        let is_indeterminate = |comparison| {
             let info = v1::RunInfo { comparison, dry_run: comparison, ..Default::default() };
-            let progress = Progress { secrets: secrets.clone(), events: Vec::new(), checkpoints: Vec::new() };
+            let progress = StoredProgress { secrets: secrets.clone(), events: Vec::new(), checkpoints: Vec::new() };
             let share = switchyard_service::budget::Budget::new(1 << 30).share(1 << 29);
-            !read(share, &info, &plan, progress).unwrap().earlier.in_doubt.is_empty()
+            !read(share, &info, &plan, progress).unwrap().earlier.indeterminate.is_empty()
         };
-        assert_eq!([false, true].map(is_in_doubt), [true, false]);
+        assert_eq!([false, true].map(is_indeterminate), [true, false]);
     }
 
     #[test]

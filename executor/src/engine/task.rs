@@ -13,22 +13,22 @@ use tracing::{Instrument, Span};
 
 use super::{
     claims::HeldClaim,
-    history::Role,
+    history::ProgramKind,
     log::Logged,
-    preflight::{self, Checked},
+    preflight::{self, PreflightResult},
     record::Recording,
     runs::{self, Run},
     state::Engine,
 };
 use crate::{
-    actions::{Actions, Compare, Direct, DryRun, Execute, Site, chart::Charts},
-    kubernetes::{locks::Locks, objects::lease::Leave},
-    plan::{Mode, Plan, target::Clusters},
+    actions::{Actions, ClusterHandle, Compare, DirectActions, DryRun, Execute, chart::ChartInstaller},
+    kubernetes::{locks::Locks, objects::lease::ReleaseReason},
+    plan::{Plan, RunMode, target::Clusters},
     policy::resume::ResumeState,
     run::{
         driver::{self, RunEnding},
         journal::Lost,
-        report::{Account, RunIds},
+        report::{RunIds, RunReport},
     },
     telemetry::metrics::ActiveRun,
 };
@@ -41,7 +41,7 @@ const UNSTORED: Duration = Duration::from_secs(15);
 const WINDING_UP: Duration = Duration::from_secs(10);
 
 /// A run that is admitted, on clusters that are checked and locked.
-pub(super) struct Task {
+pub(super) struct RunTask {
     pub(super) engine: Arc<Engine>,
     pub(super) run: Arc<Run>,
     pub(super) plan: Arc<Plan>,
@@ -59,9 +59,9 @@ pub(super) struct Task {
     pub(super) span: Span,
 }
 
-impl Task {
+impl RunTask {
     /// Starts the run, with the actions that its mode allows.
-    pub(super) fn spawn(self, Checked { sites, not_allowed, .. }: Checked, mut direct: Direct) {
+    pub(super) fn spawn(self, PreflightResult { sites, not_allowed, .. }: PreflightResult, mut direct: DirectActions) {
         let engine = &self.engine;
         let plan = self.plan.clone();
         let recorder = self.run.journal.recorder();
@@ -71,11 +71,12 @@ impl Task {
             }
         }
         direct.resume(self.earlier.clone(), recorder);
-        let charts = Charts::new(&direct, (engine.helm.clone(), &self.run.origin.caller), engine.locking.clone());
+        let charts =
+            ChartInstaller::new(&direct, (engine.helm.clone(), &self.run.origin.caller), engine.locking.clone());
         match plan.mode() {
-            Mode::DryRun if plan.compares => self.spawn_with(&sites, Compare::new(direct)),
-            Mode::DryRun => self.spawn_with(&sites, DryRun::new(direct, charts, not_allowed)),
-            Mode::Execute => {
+            RunMode::DryRun if plan.compares => self.spawn_with(&sites, Compare::new(direct)),
+            RunMode::DryRun => self.spawn_with(&sites, DryRun::new(direct, charts, not_allowed)),
+            RunMode::Execute => {
                 let adapters = engine.adapters.clone();
                 let run_id = self.run.id.clone();
                 let actions = Execute::new(direct, adapters, run_id, charts, self.locks.is_first_run());
@@ -85,7 +86,7 @@ impl Task {
     }
 
     /// Writes the first event and starts the task. `actions` carries out the steps.
-    fn spawn_with(self, sites: &Clusters<Site>, actions: impl Actions) {
+    fn spawn_with(self, sites: &Clusters<ClusterHandle>, actions: impl Actions) {
         let Self { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span } = self;
         let epoch = claim.as_ref().map_or(0, |claim| claim.stored.epoch);
         let logged = Logged::begin(&run, &plan, epoch, &span);
@@ -105,7 +106,7 @@ impl Task {
         });
         // The smaller limit of request and executor, and never more than the run's share.
         let most = [plan.options.max_in_flight, engine.max_in_flight].into_iter().flatten().min();
-        let limit = |Site { cluster, .. }: &Site| {
+        let limit = |ClusterHandle { cluster, .. }: &ClusterHandle| {
             let most = [most, cluster.most_in_flight()].into_iter().flatten().min();
             engine.limits.share(&cluster.server, most)
         };
@@ -115,7 +116,7 @@ impl Task {
         let shutdown = engine.shutdown.clone();
         let removes_all = plan.undeploys() && !plan.partial;
         let tests = plan.tests();
-        let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == Role::Server);
+        let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == ProgramKind::Server);
         let handover = Handover::of(&plan, has_successors);
         let may_go_on = may_go_on(&plan, handover, engine.grace);
         // Nothing is written before the first event is stored. A caller who gets an error before any event takes it for a refusal,
@@ -142,27 +143,27 @@ impl Task {
                         timeout(shutdown.time_left().map_or(UNSTORED, |left| left / 4), run.journal.flush()).await.ok();
                     }
                     let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
-                    let leave = match run.journal.lost() {
-                        Some(_) => Leave::Unknown,
+                    let release_reason = match run.journal.lost() {
+                        Some(_) => ReleaseReason::Unknown,
                         // The Lease goes on to show the last deployment.
-                        None if tests => Leave::NotBegun,
-                        None => leave(removes_all, &ending),
+                        None if tests => ReleaseReason::NotBegun,
+                        None => release_reason(removes_all, &ending),
                     };
                     let mut warnings = Vec::new();
-                    if matches!(leave, Leave::Ended(_) | Leave::AllGone) {
+                    if matches!(release_reason, ReleaseReason::Ended(_) | ReleaseReason::AllGone) {
                         warnings = recording.end(&plan, &locks, (stored.clone(), &ending), within / 2).await;
                     }
-                    if matches!(leave, Leave::Ended(_)) {
+                    if matches!(release_reason, ReleaseReason::Ended(_)) {
                         locks.note(&ending.inventories, within / 2).await;
                     }
-                    locks.release(within, leave).await;
+                    locks.release(within, release_reason).await;
                     warnings
                 };
                 let driver = async {
                     if awaits_start {
                         journal.flush().await;
                     }
-                    let account = Account::new(plan.clone(), ids, journal, earlier);
+                    let account = RunReport::new(plan.clone(), ids, journal, earlier);
                     let beside = async {
                         stored.clone().await;
                         std::future::pending().await
@@ -267,9 +268,9 @@ async fn stop_on_lost_lock(run: &Run, locks: &Locks) -> Infallible {
 }
 
 /// Returns how the run ended, for its Leases. `removes_all` states whether the plan undeploys the whole design.
-fn leave(removes_all: bool, &RunEnding { verdict, none_left, .. }: &RunEnding) -> Leave {
+fn release_reason(removes_all: bool, &RunEnding { verdict, none_left, .. }: &RunEnding) -> ReleaseReason {
     match verdict {
-        v1::Verdict::Succeeded if removes_all && none_left => Leave::AllGone,
-        _ => Leave::Ended(verdict),
+        v1::Verdict::Succeeded if removes_all && none_left => ReleaseReason::AllGone,
+        _ => ReleaseReason::Ended(verdict),
     }
 }

@@ -11,7 +11,7 @@ use tokio::{
 
 use super::{
     claims::HeldClaim,
-    history::{History, Role},
+    history::{History, ProgramKind},
     poll::poll,
     state::Engine,
     tail::POLL,
@@ -36,7 +36,7 @@ pub(super) async fn serve(engine: Arc<Engine>, history: Arc<History>) {
             () = engine.shutdown.draining() => {}
             () = search(&engine, &history, &abandoned, &mut takeovers) => {}
             () = expire(&history) => {}
-            () = probe(&history), if history.role == Role::Server => {}
+            () = probe(&history), if history.role == ProgramKind::Server => {}
         }
         while takeovers.join_next().await.is_some() {}
         // Runs that use the grace period can still be cancelled through another executor.
@@ -68,7 +68,7 @@ async fn expire(history: &History) {
             tracing::warn!(%error, "cannot delete old runs");
         }
         // Otherwise the first list that needs the index waits for this.
-        if history.role == Role::Server {
+        if history.role == ProgramKind::Server {
             history.counted(history.store.complete_index().await).ok();
         }
         sleep((history.retention / 2).clamp(SEARCH, EXPIRY)).await;

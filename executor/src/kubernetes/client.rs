@@ -42,17 +42,17 @@ use tokio::time::Instant;
 use tracing::{Span, field::Empty};
 
 use self::{
-    access::ClusterConfig, breaker::Breaker, discovery::Discovery, fence::Fence, plugin::Plugin, schemas::Schemas,
+    access::ClusterConfig, breaker::Breaker, discovery::Discovery, fence::Fence, plugin::Plugin, schemas::SchemaHashes,
 };
 use crate::{
     mask::{OfCluster, OfDesign, Secrets, Unmasked},
-    policy::responses::classify::{Answer, Obstacle, Unanswered},
+    policy::responses::classify::{ErrorResponse, NoResponse, Obstacle},
     telemetry::{attributes, errors, metrics},
-    wire::{List, Status, discovery::ServerVersion},
+    wire::{ApiStatus, List, discovery::ServerVersion},
 };
 
 /// Largest response body that is read, in bytes. A request holds at most 3 MiB; managed fields and discovery need more.
-const MAX_ANSWER: usize = 32 * 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 32 * 1024 * 1024;
 
 /// Highest number of connections to an API server without HTTP/2.
 const CONNECTIONS: usize = 96;
@@ -83,7 +83,7 @@ pub(crate) struct Connection {
     /// Secrets to redact in texts from this cluster.
     secrets: OfCluster,
     discovery: Arc<Discovery>,
-    schemas: Arc<Schemas>,
+    schemas: Arc<SchemaHashes>,
     /// Resource version at the time of the first connection, if the credentials may read it. Higher versions were written
     /// later.
     baseline: Option<u64>,
@@ -105,7 +105,7 @@ pub(crate) enum Error {
     #[error("its credentials are not usable: {0}")]
     Credentials(&'static str),
     #[error("{0}")]
-    Unanswered(Unanswered),
+    NoResponse(NoResponse),
     #[error("its API server does not accept the credentials ({0})")]
     Rejected(StatusCode),
     #[error("the executor may not act as the caller there; grant its credentials the verb `impersonate` on {0}")]
@@ -118,7 +118,7 @@ pub(crate) enum Error {
 
 /// Subject of a request, for its span.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Target<'a> {
+pub(crate) struct RequestTarget<'a> {
     pub(crate) method: &'static str,
     pub(crate) resource: &'a str,
     pub(crate) api_version: &'a str,
@@ -131,7 +131,7 @@ pub(crate) struct Target<'a> {
 
 /// What a request is to its run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
+enum RequestRole {
     /// The write of a step, whose response decides its outcome.
     OfStep,
     /// It is about the lock, and so needs no proof that the run holds it.
@@ -139,7 +139,7 @@ enum Role {
     Other,
 }
 
-impl fmt::Display for Target<'_> {
+impl fmt::Display for RequestTarget<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { method, resource, namespace, name, .. } = self;
         match (namespace.is_empty(), name.is_empty()) {
@@ -160,8 +160,8 @@ pub(crate) struct Reply {
 
 impl Reply {
     /// Returns the parts of the response that are used to classify it.
-    pub(crate) fn answer(&self) -> Answer<'_> {
-        Answer {
+    pub(crate) fn error_response(&self) -> ErrorResponse<'_> {
+        ErrorResponse {
             status: self.status,
             retry_after: throttle::retry_after(&self.headers),
             priority_level: uid(&self.headers, PRIORITY_LEVEL),
@@ -176,7 +176,7 @@ impl Reply {
 
     /// Reports whether a 404 names the missing object, as the API server does for paths that it serves.
     pub(crate) fn names_an_object(&self) -> bool {
-        Status::subject_of(&self.body).is_some()
+        ApiStatus::subject_of(&self.body).is_some()
     }
 }
 
@@ -243,14 +243,14 @@ impl Connection {
 
     /// Checks that the API server answers and accepts the credentials.
     pub(crate) async fn check(&mut self, deadline: Instant) -> Result<(), Error> {
-        let mut answers = self.prove(deadline).await;
-        if matches!(&answers.0, Err(Error::Unanswered(why)) if is_worth_retrying(why)) {
+        let mut responses = self.prove(deadline).await;
+        if matches!(&responses.0, Err(Error::NoResponse(why)) if is_worth_retrying(why)) {
             // Servers and proxies without HTTP/2 fail in many ways. If HTTP/2 was not the reason, the second attempt fails with
             // the real one.
             self.client = Self::dial(&self.cluster_config, Version::Http1)?;
-            answers = self.prove(deadline).await;
+            responses = self.prove(deadline).await;
         }
-        let (version, discovered, baseline) = answers;
+        let (version, discovered, baseline) = responses;
         let version: ServerVersion =
             serde_json::from_slice(&version?.body).map_err(|_| Error::NotKubernetes { server: self.server.clone() })?;
         self.version = self.render(&version.git_version);
@@ -355,20 +355,20 @@ impl Connection {
     }
 
     async fn get_by(&self, path: &'static str, mut deadline: Deadline) -> Result<Reply, Error> {
-        let target = Target { method: "GET", resource: path, ..Target::default() };
+        let target = RequestTarget { method: "GET", resource: path, ..RequestTarget::default() };
         let request = || Request::get(path).body(Body::empty()).expect("the path is a constant");
-        let mut reply = self.repeat(request(), &target, &mut deadline, Role::Other, |_| ()).await;
+        let mut reply = self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
         for _ in 0..2 {
             // API servers close connections, with all requests on them, to reject one or to rebalance clients.
             if reply.as_ref().is_err_and(is_worth_retrying) {
-                reply = self.repeat(request(), &target, &mut deadline, Role::Other, |_| ()).await;
+                reply = self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
             }
         }
         // The cached credential of an exec plugin may have been revoked. The next request uses a new one.
         if self.plugin.is_some() && reply.as_ref().is_ok_and(|reply| reply.status == StatusCode::UNAUTHORIZED) {
-            reply = self.repeat(request(), &target, &mut deadline, Role::Other, |_| ()).await;
+            reply = self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
         }
-        let reply = reply.map_err(Error::Unanswered)?;
+        let reply = reply.map_err(Error::NoResponse)?;
         match reply.status {
             StatusCode::OK => Ok(reply),
             StatusCode::FORBIDDEN
@@ -427,10 +427,10 @@ impl Connection {
     pub(crate) async fn send(
         &self,
         request: Request<Body>,
-        target: &Target<'_>,
+        target: &RequestTarget<'_>,
         deadline: Instant,
-    ) -> Result<Reply, Unanswered> {
-        self.repeat(request, target, &mut Deadline::fixed(deadline), Role::Other, |_| ()).await
+    ) -> Result<Reply, NoResponse> {
+        self.repeat(request, target, &mut Deadline::fixed(deadline), RequestRole::Other, |_| ()).await
     }
 
     /// Like [`Self::send`], but returns a 429. This is for a step's own write. The scheduler repeats that, because it has to lower
@@ -438,10 +438,10 @@ impl Connection {
     pub(crate) async fn send_once(
         &self,
         request: Request<Body>,
-        target: &Target<'_>,
+        target: &RequestTarget<'_>,
         deadline: Instant,
-    ) -> Result<Reply, Unanswered> {
-        self.round_trip(request, target, deadline, Role::OfStep, &mut None::<fn(&[u8])>).await
+    ) -> Result<Reply, NoResponse> {
+        self.round_trip(request, target, deadline, RequestRole::OfStep, &mut None::<fn(&[u8])>).await
     }
 
     /// Like [`Self::send`]. `begun` is called with the beginning of the body of a successful response, while the rest is still on
@@ -449,11 +449,11 @@ impl Connection {
     pub(crate) async fn exchange(
         &self,
         request: Request<Body>,
-        target: &Target<'_>,
+        target: &RequestTarget<'_>,
         deadline: Instant,
         begun: impl FnOnce(&[u8]),
-    ) -> Result<Reply, Unanswered> {
-        self.repeat(request, target, &mut Deadline::fixed(deadline), Role::Other, begun).await
+    ) -> Result<Reply, NoResponse> {
+        self.repeat(request, target, &mut Deadline::fixed(deadline), RequestRole::Other, begun).await
     }
 
     /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds it. It is sent as the
@@ -461,27 +461,27 @@ impl Connection {
     pub(crate) async fn send_for_lock(
         &self,
         mut request: Request<Body>,
-        target: &Target<'_>,
+        target: &RequestTarget<'_>,
         deadline: &mut Deadline,
-    ) -> Result<Reply, Unanswered> {
+    ) -> Result<Reply, NoResponse> {
         request.extensions_mut().insert(transport::AsExecutor);
-        self.repeat(request, target, deadline, Role::OfLock, |_| ()).await
+        self.repeat(request, target, deadline, RequestRole::OfLock, |_| ()).await
     }
 
     /// Sends a request, and again after a 429.
     async fn repeat(
         &self,
         mut request: Request<Body>,
-        target: &Target<'_>,
+        target: &RequestTarget<'_>,
         deadline: &mut Deadline,
-        role: Role,
+        role: RequestRole,
         begun: impl FnOnce(&[u8]),
-    ) -> Result<Reply, Unanswered> {
+    ) -> Result<Reply, NoResponse> {
         let mut repeats = Repeats::default();
         let mut begun = Some(begun);
         loop {
             let again = throttle::copy(&request);
-            let target = Target { attempt: target.attempt.max(1) + repeats.count, ..*target };
+            let target = RequestTarget { attempt: target.attempt.max(1) + repeats.count, ..*target };
             // Boxed, because the future of every step contains this one several times.
             let reply = Box::pin(self.round_trip(request, &target, deadline.at(), role, &mut begun)).await?;
             let Some(again) = again else { return Ok(reply) };
@@ -496,27 +496,27 @@ impl Connection {
     async fn round_trip(
         &self,
         mut request: Request<Body>,
-        target: &Target<'_>,
+        target: &RequestTarget<'_>,
         deadline: Instant,
-        role: Role,
+        role: RequestRole,
         begun: &mut Option<impl FnOnce(&[u8])>,
-    ) -> Result<Reply, Unanswered> {
-        if role != Role::OfLock && !request.method().is_safe() && !self.may_be_written() {
-            return Err(Unanswered::Fenced);
+    ) -> Result<Reply, NoResponse> {
+        if role != RequestRole::OfLock && !request.method().is_safe() && !self.may_be_written() {
+            return Err(NoResponse::Fenced);
         }
         let span = self.span(target, request.uri());
         telemetry::inject(&span, request.headers_mut());
         let audit_id = audit::AuditId::assign(&span, request.headers_mut());
-        let counted = metrics::Request::begin(target.method, &self.label);
+        let counted = metrics::RequestTimer::begin(target.method, &self.label);
         let started = Instant::now();
         let exchange = async {
             let response = self.client.send(request).await.map_err(|error| {
                 let obstacle = obstacle::of(&*error);
                 let why = self.render(&transport::innermost(&*error));
                 if transport::was_not_sent(&*error) {
-                    Unanswered::NotSent(obstacle, why)
+                    NoResponse::NotSent(obstacle, why)
                 } else {
-                    Unanswered::Lost(obstacle, why)
+                    NoResponse::Lost(obstacle, why)
                 }
             })?;
             let (head, body) = response.into_parts();
@@ -528,19 +528,19 @@ impl Connection {
                 }
                 frame
             });
-            let body = Limited::new(body, MAX_ANSWER).collect().await;
+            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
             let lost = |error: tower::BoxError| {
-                Unanswered::Lost(obstacle::of(&*error), self.render(&transport::innermost(&*error)))
+                NoResponse::Lost(obstacle::of(&*error), self.render(&transport::innermost(&*error)))
             };
             let body = body.map_err(lost)?.to_bytes();
             Ok(Reply { status: head.status, headers: head.headers, body })
         };
         // The span is not entered: nothing logs inside, and entering costs time on every poll.
         let result = tokio::time::timeout_at(deadline, exchange)
-            .unwrap_or_else(|_| Err(Unanswered::Silent(started.elapsed())))
+            .unwrap_or_else(|_| Err(NoResponse::Silent(started.elapsed())))
             .await;
         counted.ended(status_code(&result));
-        if matches!(result, Err(Unanswered::NotSent(..))) {
+        if matches!(result, Err(NoResponse::NotSent(..))) {
             audit_id.discard();
         }
         if !span.is_disabled() {
@@ -572,7 +572,7 @@ impl Connection {
     }
 
     /// Creates the span of a request to `path`.
-    pub(crate) fn span(&self, target: &Target<'_>, path: &http::Uri) -> Span {
+    pub(crate) fn span(&self, target: &RequestTarget<'_>, path: &http::Uri) -> Span {
         tracing::debug_span!(
             "request",
             { common::OTEL_NAME } = format_args!("{target} on {}", self.name),
@@ -604,16 +604,16 @@ impl Connection {
 }
 
 /// Returns the status code of a request, or the reason why there is none.
-fn status_code(result: &Result<Reply, Unanswered>) -> Result<u16, &'static str> {
+fn status_code(result: &Result<Reply, NoResponse>) -> Result<u16, &'static str> {
     match result {
         Ok(reply) => Ok(reply.status.as_u16()),
-        Err(Unanswered::Fenced | Unanswered::NotSent(..)) => Err("not_sent"),
-        Err(Unanswered::Lost(..)) => Err("lost"),
-        Err(Unanswered::Silent(_)) => Err("timeout"),
+        Err(NoResponse::Fenced | NoResponse::NotSent(..)) => Err("not_sent"),
+        Err(NoResponse::Lost(..)) => Err("lost"),
+        Err(NoResponse::Silent(_)) => Err("timeout"),
     }
 }
 
-fn record(span: &Span, result: &Result<Reply, Unanswered>, role: Role) {
+fn record(span: &Span, result: &Result<Reply, NoResponse>, role: RequestRole) {
     let error = match result {
         Ok(reply) => {
             span.record(attributes::STATUS_CODE, i64::from(reply.status.as_u16()));
@@ -627,8 +627,8 @@ fn record(span: &Span, result: &Result<Reply, Unanswered>, role: Role) {
         Err(_) => status_code(result).err(),
     };
     match role {
-        Role::OfStep => errors::call_ended(span, error),
-        Role::OfLock | Role::Other => _ = span.record(common::ERROR_TYPE, error),
+        RequestRole::OfStep => errors::call_ended(span, error),
+        RequestRole::OfLock | RequestRole::Other => _ = span.record(common::ERROR_TYPE, error),
     }
 }
 
@@ -648,11 +648,11 @@ fn label(known_as: Option<&str>) -> KeyValue {
 }
 
 /// Reports whether the request may succeed on a new connection or with another version of HTTP.
-fn is_worth_retrying(why: &Unanswered) -> bool {
+fn is_worth_retrying(why: &NoResponse) -> bool {
     match why {
-        Unanswered::Lost(Obstacle::Timeout, _) => true,
-        Unanswered::Lost(obstacle, _) | Unanswered::NotSent(obstacle, _) => !obstacle.stays(),
-        Unanswered::Fenced | Unanswered::Silent(_) => false,
+        NoResponse::Lost(Obstacle::Timeout, _) => true,
+        NoResponse::Lost(obstacle, _) | NoResponse::NotSent(obstacle, _) => !obstacle.stays(),
+        NoResponse::Fenced | NoResponse::Silent(_) => false,
     }
 }
 
@@ -703,22 +703,22 @@ mod tests {
         let kubeconfig = r#"{"clusters": [{"name": "c", "cluster": {"server": "http://127.0.0.1:1"}}], "contexts": [
             {"name": "c", "context": {"cluster": "c", "user": "c"}}], "users": [{"name": "c"}], "current-context": "c"}"#;
         let cluster_config = access::Access::default()
-            .cluster_config("c", &access::Source::Kubeconfig(kubeconfig.into()))
+            .cluster_config("c", &access::AccessSource::Kubeconfig(kubeconfig.into()))
             .await
             .unwrap();
         let cluster = Connection::unproven("c", cluster_config, Arc::default()).unwrap();
         let send = async |method: Method| {
             let request = Request::builder().method(method).uri("/api/v1/x").body(Body::empty()).unwrap();
-            cluster.send(request, &Target::default(), Instant::now() + Duration::from_secs(10)).await.map(|_| ())
+            cluster.send(request, &RequestTarget::default(), Instant::now() + Duration::from_secs(10)).await.map(|_| ())
         };
         let fence = Arc::new(Fence::open_until(fence::now() + Duration::from_secs(60)));
         cluster.guard_with(fence.clone());
-        assert!(matches!(send(Method::PATCH).await, Err(Unanswered::NotSent(..))));
+        assert!(matches!(send(Method::PATCH).await, Err(NoResponse::NotSent(..))));
         fence.shut();
         for method in [Method::PATCH, Method::DELETE, Method::POST, Method::PUT] {
-            assert!(matches!(send(method).await, Err(Unanswered::Fenced)));
+            assert!(matches!(send(method).await, Err(NoResponse::Fenced)));
         }
-        assert!(matches!(send(Method::GET).await, Err(Unanswered::NotSent(..))));
+        assert!(matches!(send(Method::GET).await, Err(NoResponse::NotSent(..))));
     }
 
     #[test]

@@ -29,15 +29,18 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
 
 use self::{
-    acquire::{Acquired, Pair, Wish},
-    held::{Held, State},
-    record::OnCluster,
+    acquire::{Acquired, LeasePair, LockRequest},
+    held::{Held, LeaseState},
+    record::ClusterDeploymentRecord,
     witness::Closed,
 };
 use crate::{
     kubernetes::objects::{
         Cluster,
-        lease::{self, Claim, HELD_FOR, Inventory, Kinds, LastRun, Leave, LeftBehind, RENEWAL, Record, TERM, Taken},
+        lease::{
+            self, HELD_FOR, HeldLease, KindInventory, Kinds, LastRun, LeaseClaim, LeaseRecord, LeftBehind, RENEWAL,
+            ReleaseReason, TERM,
+        },
     },
     policy::deployment::{self, Deployment},
 };
@@ -70,7 +73,7 @@ pub(crate) const MAX_QUOTED: usize = 255;
 
 /// Another run that is working on the design on a cluster.
 #[derive(Debug)]
-pub(crate) struct Conflict {
+pub(crate) struct LockConflict {
     pub(crate) design: String,
     /// The deployment, as messages name it.
     pub(crate) named: String,
@@ -80,7 +83,7 @@ pub(crate) struct Conflict {
     pub(crate) free_in: Option<Duration>,
 }
 
-impl fmt::Display for Conflict {
+impl fmt::Display for LockConflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { named, cluster, run_id, free_in, .. } = self;
         write!(f, "run {run_id} is already working on {named} on cluster {cluster}; wait for it or cancel it")?;
@@ -94,8 +97,8 @@ impl fmt::Display for Conflict {
 /// Reason why the clusters could not be locked.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("{}", .0.first().map_or_else(String::new, Conflict::to_string))]
-    Conflict(Vec<Conflict>),
+    #[error("{}", .0.first().map_or_else(String::new, LockConflict::to_string))]
+    Conflict(Vec<LockConflict>),
     #[error("a cluster cannot be locked")]
     Unusable(Vec<(String, String)>),
 }
@@ -139,11 +142,11 @@ pub(crate) struct ForCluster {
 
 /// Past of a design on a cluster, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Past {
+pub(crate) enum DesignHistory {
     /// It has no Lease there: it was never there, or the Lease was lost, or format version 1 deployed it.
     Nothing,
     /// It had objects of these kinds there. The kinds of the current run are included.
-    Kinds(Inventory),
+    Kinds(KindInventory),
     /// There is no record that could be read.
     Unknown,
 }
@@ -152,9 +155,9 @@ pub(crate) enum Past {
 pub(crate) struct Locks {
     held: Arc<Vec<Held>>,
     /// Past of the design, by cluster.
-    pub(crate) past: Vec<Past>,
+    pub(crate) design_history: Vec<DesignHistory>,
     /// What is recorded of its deployments, by cluster; `None` where the run cannot add to that.
-    pub(crate) records: Vec<Option<OnCluster>>,
+    pub(crate) records: Vec<Option<ClusterDeploymentRecord>>,
     /// Clusters without a lock, with what can be done about it, and previous runs that never recorded their end.
     pub(crate) warnings: Vec<String>,
     tasks: TaskTracker,
@@ -166,8 +169,8 @@ pub(crate) struct Locks {
 #[derive(Default)]
 struct Taking {
     held: Vec<Held>,
-    past: Vec<Past>,
-    records: Vec<Option<OnCluster>>,
+    design_history: Vec<DesignHistory>,
+    records: Vec<Option<ClusterDeploymentRecord>>,
     warnings: Vec<String>,
     /// By the name of the cluster.
     errors: Vec<(String, lease::Error)>,
@@ -195,25 +198,38 @@ impl Locking {
             self.lend_names(cluster);
             let to_read = self.to_read(&deployment.design, &holder(&run.run, epoch));
             run.deployment = Some(Deployment { objects: None, ..deployment.clone() });
-            let record = Some(Record { run, kinds, hooks, is_beside: false, deployments: None });
-            claims.push((cluster.clone(), Claim { purpose: lease::purpose_of(&deployment.design), record, ..to_read }));
+            let record = Some(LeaseRecord { run, kinds, hooks, is_beside: false, deployments: None });
+            claims.push((
+                cluster.clone(),
+                LeaseClaim { purpose: lease::purpose_of(&deployment.design), record, ..to_read },
+            ));
             deployments.push(deployment);
         }
         let tasks = self.tasks.clone();
         let taking = async move {
-            let wish = |deployment| Wish { deployment, is_whole, removes, is_confined, stop: &stop };
-            let wishes: Vec<_> = deployments.iter().map(wish).collect();
+            let lock_request = |deployment| LockRequest { deployment, is_whole, removes, is_confined, stop: &stop };
+            let lock_requests: Vec<_> = deployments.iter().map(lock_request).collect();
             let mut taking = Taking::default();
-            for (pair, &wish) in acquire::all(claims, &wishes).await.into_iter().zip(&wishes) {
-                taking.add(pair, wish);
+            for (pair, &lock_request) in acquire::all(claims, &lock_requests).await.into_iter().zip(&lock_requests) {
+                taking.add(pair, lock_request);
             }
-            let Taking { held, past, records, warnings, errors } = taking;
+            let Taking { held, design_history, records, warnings, errors } = taking;
             let mut reads = Vec::new();
             for own in records.iter().flatten() {
                 reads.push(record::mask_former_values(&own.cluster, own.former.as_ref()));
             }
             join_all(reads).await;
-            (Locks { held: Arc::new(held), past, records, warnings, tasks, has_begun: AtomicBool::new(false) }, errors)
+            (
+                Locks {
+                    held: Arc::new(held),
+                    design_history,
+                    records,
+                    warnings,
+                    tasks,
+                    has_begun: AtomicBool::new(false),
+                },
+                errors,
+            )
         };
         // A task of its own, so that the Leases are released even if the caller stops waiting.
         let taking = self.tasks.spawn(taking.in_current_span());
@@ -230,26 +246,29 @@ impl Locking {
                     }
                     conflict @ Error::Conflict(_) => conflict.to_string(),
                 };
-                clusters.iter().filter(|it| it.name == name).for_each(|cluster| locks.give_up(cluster, why.clone()));
+                clusters
+                    .iter()
+                    .filter(|cluster| cluster.name == name)
+                    .for_each(|cluster| locks.give_up(cluster, why.clone()));
             }
             return Ok(locks);
         }
-        locks.release(Duration::MAX, Leave::NotBegun).await;
+        locks.release(Duration::MAX, ReleaseReason::NotBegun).await;
         Err(self.refusal(&deployment, errors))
     }
 
     /// Returns the design's past on each cluster without locking anything, for runs that write nothing. `kinds` are those of the plan.
-    pub(crate) async fn past(
+    pub(crate) async fn design_history(
         &self,
         runs: &[Deployment],
         is_whole: bool,
         clusters: &[Arc<Cluster>],
         kinds: Vec<Kinds>,
-    ) -> Vec<Past> {
+    ) -> Vec<DesignHistory> {
         let read = clusters.iter().zip(runs).zip(kinds).map(async |((cluster, run), of_plan)| {
             let claim = &self.to_read(&run.design, "");
             self.lend_names(cluster);
-            let read = async |claim: &Claim| claim.read(cluster, &mut lease::deadline()).await;
+            let read = async |claim: &LeaseClaim| claim.read(cluster, &mut lease::deadline()).await;
             let beside =
                 async |home: &str| if home == claim.namespace { None } else { read(&claim.beside(home)).await.ok() };
             let (first, beside) = if is_whole {
@@ -262,12 +281,12 @@ impl Locking {
             let (former, _) = record::read(cluster, first.iter().chain(&beside).flatten(), run);
             Box::pin(record::mask_former_values(cluster, former.as_ref())).await;
             match (first, beside) {
-                (Ok(first), beside) => past_of(first.as_ref(), beside.flatten().as_ref(), &of_plan),
+                (Ok(first), beside) => design_history_of(first.as_ref(), beside.flatten().as_ref(), &of_plan),
                 (Err(lease::Error::Forbidden), Some(only)) => {
                     record::limit_scope(cluster, only.as_ref(), run);
-                    past_of(only.as_ref(), None, &of_plan)
+                    design_history_of(only.as_ref(), None, &of_plan)
                 }
-                (Err(_), _) => Past::Unknown,
+                (Err(_), _) => DesignHistory::Unknown,
             }
         });
         join_all(read).await
@@ -310,7 +329,7 @@ impl Locking {
     }
 
     /// Returns the Leases that may record a deployment: the one in the lock namespace, and the one beside its objects.
-    fn leases_of(&self, deployment: &Deployment, holder: &str) -> Vec<Claim> {
+    fn leases_of(&self, deployment: &Deployment, holder: &str) -> Vec<LeaseClaim> {
         let first = self.to_read(&deployment.design, holder);
         if deployment.namespace == first.namespace {
             return vec![first];
@@ -329,8 +348,8 @@ impl Locking {
         self.to_read(design, run).last_run(cluster, &mut lease::deadline()).await
     }
 
-    fn to_read(&self, design: &str, holder: &str) -> Claim {
-        Claim {
+    fn to_read(&self, design: &str, holder: &str) -> LeaseClaim {
+        LeaseClaim {
             namespace: self.namespace.clone(),
             name: lease::name_of(design),
             purpose: String::new(),
@@ -354,7 +373,7 @@ impl Locking {
                     let run_id = run_of(&holder).to_owned();
                     let named = deployment::describe(name, instance, design);
                     let design = design.clone();
-                    conflicts.push(Conflict { design, named, cluster, run_id, free_in: Some(free_in) });
+                    conflicts.push(LockConflict { design, named, cluster, run_id, free_in: Some(free_in) });
                     continue;
                 }
                 lease::Error::NoNamespace => format!(
@@ -375,7 +394,7 @@ impl Locking {
 }
 
 impl Taking {
-    fn add(&mut self, Pair { first, beside, passed }: Pair, wish: Wish<'_>) {
+    fn add(&mut self, LeasePair { first, beside, passed }: LeasePair, lock_request: LockRequest<'_>) {
         let lock_namespace = first.claim.namespace.clone();
         let (lock, second) = match beside {
             Some(only) if passed.is_some() || first.taken == Err(lease::Error::Forbidden) => (only, None),
@@ -384,70 +403,81 @@ impl Taking {
         let Acquired { cluster, claim, taken, usable, .. } = &lock;
         let name = &cluster.name;
         let is_only = claim.is_beside();
-        let of_second = second.as_ref().and_then(|it| it.taken.as_ref().ok());
+        let of_second = second.as_ref().and_then(|acquired| acquired.taken.as_ref().ok());
         let mut error = usable.clone().err();
         let mut warning = None;
-        let mut past = Past::Unknown;
-        let kinds = claim.record.as_ref().map(|it| it.kinds.clone()).unwrap_or_default();
+        let mut design_history = DesignHistory::Unknown;
+        let kinds = claim.record.as_ref().map(|record| record.kinds.clone()).unwrap_or_default();
         let held = Held::of(&lock, false);
         match taken {
             Ok(taken) => {
-                let mut runs: Vec<_> =
-                    [Some(taken), of_second].into_iter().flatten().filter_map(|it| it.before.as_deref()).collect();
-                runs.dedup_by_key(|it| it.run.clone());
+                let mut runs: Vec<_> = [Some(taken), of_second]
+                    .into_iter()
+                    .flatten()
+                    .filter_map(|lease| lease.before.as_deref())
+                    .collect();
+                runs.dedup_by_key(|last_run| last_run.run.clone());
                 cluster.ahead.locked_after(taken.before.as_deref().filter(|_| runs.len() == 1 && passed.is_none()));
-                runs.retain(|it| it.run != run_of(&claim.holder));
-                if !wish.deployment.caller.is_empty() && witness::is_elsewhere(taken, wish.deployment) {
-                    runs.retain(|it| Some(*it) != taken.before.as_deref());
+                runs.retain(|last_run| last_run.run != run_of(&claim.holder));
+                if !lock_request.deployment.caller.is_empty() && witness::is_elsewhere(taken, lock_request.deployment) {
+                    runs.retain(|last_run| Some(*last_run) != taken.before.as_deref());
                 }
                 self.warnings.extend(runs.into_iter().filter_map(|before| without_end(name, before)));
                 held.iter().for_each(|held| cluster.guard_with(held.fence.clone()));
-                past = match &passed {
-                    Some(passed) => past_of(Some(passed), Some(taken), &kinds),
-                    None => past_of(Some(taken), of_second, &kinds),
+                design_history = match &passed {
+                    Some(passed) => design_history_of(Some(passed), Some(taken), &kinds),
+                    None => design_history_of(Some(taken), of_second, &kinds),
                 };
             }
             Err(lease::Error::Forbidden) => warning = Some(without_rights(name, &lock_namespace, &claim.namespace)),
-            Err(lease::Error::Barred(webhook)) if wish.removes || is_only => {
+            Err(lease::Error::Barred(webhook)) if lock_request.removes || is_only => {
                 warning = Some(without_lease(name, &format!("the API server cannot call webhook {webhook}")));
             }
             Err(lease::Error::Denied(why)) if is_only => warning = Some(without_lease(name, why)),
             Err(lease::Error::NoNamespace) if is_only => {
                 let why = format!("namespace {} does not exist yet", claim.namespace);
-                warning = (!wish.removes).then(|| without_lease(name, &why));
-                past = Past::Nothing;
+                warning = (!lock_request.removes).then(|| without_lease(name, &why));
+                design_history = DesignHistory::Nothing;
             }
             Err(other) => error = Some(other.clone()),
         }
-        if is_only && passed.is_none() && past != Past::Unknown {
-            record::limit_scope(cluster, taken.as_ref().ok(), wish.deployment);
+        if is_only && passed.is_none() && design_history != DesignHistory::Unknown {
+            record::limit_scope(cluster, taken.as_ref().ok(), lock_request.deployment);
         }
         // What keeps the run from a second Lease for good keeps everybody else from it too.
-        let of_second = second.iter().filter_map(|it| it.taken.as_ref().err().or(it.usable.as_ref().err()));
-        let mut in_the_way = of_second.filter(|it| matches!(it, lease::Error::Held { .. } | lease::Error::Failed(_)));
+        let of_second =
+            second.iter().filter_map(|acquired| acquired.taken.as_ref().err().or(acquired.usable.as_ref().err()));
+        let mut in_the_way =
+            of_second.filter(|error| matches!(error, lease::Error::Held { .. } | lease::Error::Failed(_)));
         self.errors.extend(error.or_else(|| in_the_way.next().cloned()).map(|error| (name.clone(), error)));
         if let Some(warning) = warning {
             tracing::warn!(cluster = name, namespace = claim.namespace, "{warning}");
             self.warnings.push(warning);
         }
-        self.held.extend(held.into_iter().chain(second.as_ref().and_then(|it| Held::of(it, true))));
-        self.records.push(OnCluster::of(&lock, second.as_ref(), passed.as_ref(), wish.deployment));
-        self.past.push(past);
+        self.held.extend(held.into_iter().chain(second.as_ref().and_then(|acquired| Held::of(acquired, true))));
+        self.records.push(ClusterDeploymentRecord::of(
+            &lock,
+            second.as_ref(),
+            passed.as_ref(),
+            lock_request.deployment,
+        ));
+        self.design_history.push(design_history);
     }
 }
 
 impl Locks {
-    /// No Leases: for a run that writes nothing, or that other executors need not be kept off. `past` is the design's past on each
+    /// No Leases: for a run that writes nothing, or that other executors need not be kept off. `design_history` is the design's past on each
     /// cluster, if it was read.
-    pub(crate) fn none(tasks: TaskTracker, past: Vec<Past>) -> Self {
+    pub(crate) fn none(tasks: TaskTracker, design_history: Vec<DesignHistory>) -> Self {
         let held = Arc::default();
         let warnings = Vec::new();
-        Self { held, past, records: Vec::new(), warnings, tasks, has_begun: AtomicBool::new(false) }
+        Self { held, design_history, records: Vec::new(), warnings, tasks, has_begun: AtomicBool::new(false) }
     }
 
     /// Reports whether it is known of every cluster that the design had no Lease there.
     pub(crate) fn is_first_run(&self) -> bool {
-        !self.past.is_empty() && self.past.iter().all(|past| *past == Past::Nothing)
+        !self.design_history.is_empty()
+            && self.design_history.iter().all(|design_history| *design_history == DesignHistory::Nothing)
     }
 
     /// Returns the clusters whose Leases do not show a run that has lost its owner as still open. `runs` has its deployment on each.
@@ -463,7 +493,7 @@ impl Locks {
             let mut leases = [None, None];
             for Held { claim, lease, .. } in &rest[..its] {
                 if cluster.given_up().is_none()
-                    && let State::Ours(taken) = &*lease.lock().await
+                    && let LeaseState::Ours(taken) = &*lease.lock().await
                 {
                     leases[usize::from(claim.is_beside())] = Some(taken.clone());
                 }
@@ -483,7 +513,8 @@ impl Locks {
             let held = self.held.clone();
             held[position].fence.shut();
             self.tasks.spawn(
-                async move { held[position].release(Leave::NotBegun, lease::deadline()).await }.in_current_span(),
+                async move { held[position].release(ReleaseReason::NotBegun, lease::deadline()).await }
+                    .in_current_span(),
             );
         }
     }
@@ -505,7 +536,7 @@ impl Locks {
     }
 
     /// Records what a search of all kinds has found, by the names of the clusters. Where that fails, the next prune searches again.
-    pub(crate) async fn note(&self, inventories: &BTreeMap<String, Inventory>, within: Duration) {
+    pub(crate) async fn note(&self, inventories: &BTreeMap<String, KindInventory>, within: Duration) {
         let notes = self.held.iter().filter_map(|Held { cluster, claim, .. }| {
             let inventory = inventories.get(&cluster.name)?;
             Some(async move { claim.note_inventory(cluster, inventory, &mut lease::deadline().at_most(within)).await })
@@ -516,11 +547,12 @@ impl Locks {
     }
 
     /// Releases the Leases within a time limit. A Lease that cannot be reached expires by itself.
-    pub(crate) async fn release(&self, within: Duration, end: Leave) {
+    pub(crate) async fn release(&self, within: Duration, end: ReleaseReason) {
         let others = self.records.iter().flatten().map(|record| record.finish(end, lease::deadline().at_most(within)));
         for held in self.held.iter() {
-            let mut records = self.records.iter().flatten().filter(|it| Arc::ptr_eq(&it.cluster, &held.cluster));
-            if let Some(deployments) = records.next().and_then(|it| it.for_lease(&held.claim)) {
+            let mut records =
+                self.records.iter().flatten().filter(|record| Arc::ptr_eq(&record.cluster, &held.cluster));
+            if let Some(deployments) = records.next().and_then(|record| record.for_lease(&held.claim)) {
                 held.deployments.get_or_init(|| deployments);
             }
         }
@@ -532,7 +564,8 @@ impl Drop for Locks {
     fn drop(&mut self) {
         if !self.held.is_empty() {
             let held = self.held.clone();
-            let end = if self.has_begun.load(Ordering::Relaxed) { Leave::Unknown } else { Leave::NotBegun };
+            let end =
+                if self.has_begun.load(Ordering::Relaxed) { ReleaseReason::Unknown } else { ReleaseReason::NotBegun };
             self.tasks.spawn(async move { release(&held, Duration::MAX, end).await }.in_current_span());
         }
     }
@@ -547,22 +580,27 @@ fn run_of(holder: &str) -> &str {
     holder.rsplit_once('.').filter(|(_, epoch)| epoch.parse::<u32>().is_ok()).map_or(holder, |(run_id, _)| run_id)
 }
 
-async fn release(held: &[Held], within: Duration, end: Leave) {
+async fn release(held: &[Held], within: Duration, end: ReleaseReason) {
     let deadline = lease::deadline().at_most(within);
     let kept = held.iter().filter(|held| held.cluster.given_up().is_none());
     join_all(kept.map(|held| held.release(end, deadline))).await;
 }
 
 /// Returns what the Leases of a cluster say of the design. `kinds` are those of the plan.
-fn past_of(lock: Option<&Taken>, second: Option<&Taken>, kinds: &Kinds) -> Past {
-    let [lock, second] = [lock, second].map(|it| it.filter(|it| it.before.is_some()).map(|it| it.inventory.and(kinds)));
+fn design_history_of(lock: Option<&HeldLease>, second: Option<&HeldLease>, kinds: &Kinds) -> DesignHistory {
+    let [lock, second] = [lock, second]
+        .map(|lease| lease.filter(|taken| taken.before.is_some()).map(|taken| taken.inventory.and(kinds)));
     match (lock, second) {
-        (None, None) => Past::Nothing,
-        (Some(lock), None) => Past::Kinds(lock),
+        (None, None) => DesignHistory::Nothing,
+        (Some(lock), None) => DesignHistory::Kinds(lock),
         // A search with fewer rights may have confirmed the list of the second Lease.
         (lock, Some(second)) => {
-            let Inventory { kinds, is_complete, hooks } = lock.unwrap_or_default();
-            Past::Kinds(Inventory { kinds: kinds.and(&second.kinds), is_complete, hooks: hooks.or(second.hooks) })
+            let KindInventory { kinds, is_complete, hooks } = lock.unwrap_or_default();
+            DesignHistory::Kinds(KindInventory {
+                kinds: kinds.and(&second.kinds),
+                is_complete,
+                hooks: hooks.or(second.hooks),
+            })
         }
     }
 }

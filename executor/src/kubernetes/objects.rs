@@ -5,7 +5,7 @@
 pub(crate) mod ahead;
 pub(crate) mod apply;
 pub(crate) mod contents;
-pub(crate) mod definition;
+pub(crate) mod crd;
 mod deletions;
 pub(crate) mod diagnosis;
 pub(crate) mod holdings;
@@ -39,37 +39,40 @@ use std::{
 
 use tokio::sync::OnceCell;
 
-use self::{ahead::Ahead, deletions::Deletions, names::Names, pods::Pods, readiness::Definitions, states::Watches};
+use self::{
+    ahead::PrefetchedCrds, deletions::DeletionWatches, names::DesignNameCache, pods::PodListCache,
+    readiness::CrdHintsCache, states::Watches,
+};
 use crate::{
     kubernetes::client::Connection,
-    plan::removal::User,
-    policy::{deployment::acknowledged::Acknowledged, readiness::Rules, responses::classify::Effect},
+    plan::removal::KubernetesUser,
+    policy::{deployment::acknowledged::Acknowledged, readiness::HealthRules, responses::classify::RequestEffect},
 };
 
 /// A cluster during one run: the connection to it, and what the run's waits share.
 pub(crate) struct Cluster {
     connection: Connection,
     watches: Watches,
-    deletions: Deletions,
+    deletions: DeletionWatches,
     /// Health rules of the installation.
-    rules: Arc<Rules>,
-    definitions: Definitions,
-    pub(crate) ahead: Ahead,
-    pods: Pods,
+    rules: Arc<HealthRules>,
+    crd_hints: CrdHintsCache,
+    pub(crate) ahead: PrefetchedCrds,
+    pods: PodListCache,
     /// Who the run is there; `None` if the API server does not say.
-    user: OnceCell<Option<User>>,
-    pub(crate) names: Names,
+    user: OnceCell<Option<KubernetesUser>>,
+    pub(crate) names: DesignNameCache,
     /// Set if the run has no rights in the lock namespace, so that its only record is beside its objects: the namespaces that this
     /// record names. Such credentials can rarely search further, and need not.
     pub(crate) scope: OnceLock<BTreeSet<String>>,
     /// What the Leases record of the run's deployment, if they do.
-    pub(crate) record: OnceLock<Record>,
+    pub(crate) record: OnceLock<DeploymentRecord>,
     /// The default namespaces of the design's other copies, if the Leases record any.
     pub(crate) copies: OnceLock<BTreeSet<String>>,
 }
 
 /// The part of a deployment's record that the actions of a run need.
-pub(crate) struct Record {
+pub(crate) struct DeploymentRecord {
     /// All namespaces in which it may have objects; empty if only an earlier release has deployed it.
     pub(crate) namespaces: BTreeSet<String>,
     pub(crate) acknowledged: Acknowledged,
@@ -89,10 +92,10 @@ enum Storing {
 
 impl Storing {
     /// Returns the effect of a request that has the effect `if_stored` outside a dry run.
-    fn effect(self, if_stored: Effect) -> Effect {
+    fn effect(self, if_stored: RequestEffect) -> RequestEffect {
         match self {
             Self::Yes => if_stored,
-            Self::No => Effect::Nothing,
+            Self::No => RequestEffect::Nothing,
         }
     }
 }
@@ -111,17 +114,17 @@ pub(crate) enum Change {
 
 impl Cluster {
     /// Returns the cluster behind `connection`. Readiness is judged by `rules`.
-    pub(crate) fn new(connection: Connection, rules: Arc<Rules>) -> Self {
+    pub(crate) fn new(connection: Connection, rules: Arc<HealthRules>) -> Self {
         Self {
             connection,
             watches: Watches::default(),
-            deletions: Deletions::default(),
+            deletions: DeletionWatches::default(),
             rules,
-            definitions: Definitions::default(),
-            ahead: Ahead::default(),
-            pods: Pods::default(),
+            crd_hints: CrdHintsCache::default(),
+            ahead: PrefetchedCrds::default(),
+            pods: PodListCache::default(),
             user: OnceCell::new(),
-            names: Names::default(),
+            names: DesignNameCache::default(),
             scope: OnceLock::new(),
             record: OnceLock::new(),
             copies: OnceLock::new(),

@@ -27,7 +27,7 @@ pub(super) struct Dictionary {
 
 /// A secret value in a text, or the beginning of one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Found {
+pub(super) struct SecretMatch {
     pub(super) length: usize,
     /// False if the text goes on otherwise than the value.
     pub(super) is_whole: bool,
@@ -74,13 +74,13 @@ impl Dictionary {
 
     /// Returns the secret value that begins at `at`; its length is 0 if there is none. `span` converts a length in `text` to the
     /// length in the original text.
-    pub(super) fn find(&self, text: &[u8], at: usize, span: impl Fn(usize) -> usize) -> Found {
+    pub(super) fn find(&self, text: &[u8], at: usize, span: impl Fn(usize) -> usize) -> SecretMatch {
         let [before, behind] = neighbours(&self.rests, &text[at..]).1;
         let rest = Some(before.max(behind)).filter(|found| found.length >= OVERLAP);
         self.beginning(text, at, span).max(rest.unwrap_or_default())
     }
 
-    fn beginning(&self, text: &[u8], at: usize, span: impl Fn(usize) -> usize) -> Found {
+    fn beginning(&self, text: &[u8], at: usize, span: impl Fn(usize) -> usize) -> SecretMatch {
         let (mut next, [before, behind]) = neighbours(&self.values, &text[at..]);
         let longest = before.max(behind);
         if longest.length >= ANYWHERE && span(longest.length) >= BEGINNING {
@@ -90,22 +90,22 @@ impl Dictionary {
         while let Some(ix) = next {
             let length = self.values[ix].len();
             if length <= before.length && stands_alone(text, at, length) {
-                return Found { length, is_whole: true };
+                return SecretMatch { length, is_whole: true };
             }
             next = self.within[ix];
         }
-        Found::default()
+        SecretMatch::default()
     }
 }
 
 /// Returns the position of the piece before the text in sort order, and what the text has in common with that one and the next. No
 /// other piece has more in common with it.
-fn neighbours(pieces: &[Vec<u8>], text: &[u8]) -> (Option<usize>, [Found; 2]) {
+fn neighbours(pieces: &[Vec<u8>], text: &[u8]) -> (Option<usize>, [SecretMatch; 2]) {
     let behind = pieces.partition_point(|piece| piece.as_slice() <= text);
     let common = |ix: Option<usize>| {
-        let Some(piece) = ix.and_then(|ix| pieces.get(ix)) else { return Found::default() };
+        let Some(piece) = ix.and_then(|ix| pieces.get(ix)) else { return SecretMatch::default() };
         let length = piece.iter().zip(text).take_while(|(a, b)| a == b).count();
-        Found { length, is_whole: length == piece.len() }
+        SecretMatch { length, is_whole: length == piece.len() }
     };
     let before = behind.checked_sub(1);
     (before, [before, Some(behind)].map(common))

@@ -54,9 +54,9 @@ const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIEN
 
 /// Secret values collected so far.
 #[derive(Default)]
-pub(super) struct Values(Vec<Vec<u8>>);
+pub(super) struct SecretValues(Vec<Vec<u8>>);
 
-impl Values {
+impl SecretValues {
     pub(super) fn into_inner(self) -> Vec<Vec<u8>> {
         self.0
     }

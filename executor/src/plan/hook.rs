@@ -9,14 +9,14 @@ use switchyard_proto::{
 };
 
 use super::{
-    Direct, Head, Plan, Work, kind,
+    DirectObject, ManifestHead, Plan, Work, kind,
     target::{ClusterIx, StepIx},
 };
 
 /// A hook, as a step of the plan or from the record of an earlier run.
 #[derive(Clone, Debug)]
 pub(crate) struct Hook {
-    pub(crate) object: Direct,
+    pub(crate) object: DirectObject,
     /// Those of its events at which this step runs it.
     pub(crate) events: Vec<Event>,
     pub(crate) spec: hooks::Hook,
@@ -24,7 +24,7 @@ pub(crate) struct Hook {
 
 impl Work {
     /// Returns the work of a direct step with this id.
-    pub(crate) fn direct(id: &str, object: Direct) -> Self {
+    pub(crate) fn direct(id: &str, object: DirectObject) -> Self {
         match hooks::of_step(id, &object.manifest) {
             Some((events, spec)) => Self::Hook(Hook { object, events, spec }),
             None => Self::Direct(object),
@@ -42,7 +42,7 @@ impl Hook {
     pub(crate) fn recorded(manifest: Bytes, at: ClusterIx) -> Option<Self> {
         let spec = hooks::Hook::of_manifest(&manifest)?;
         let head = serde_json::from_slice(&manifest).ok()?;
-        Some(Self { object: Direct::new(vec![at], manifest, head), events: spec.events.clone(), spec })
+        Some(Self { object: DirectObject::new(vec![at], manifest, head), events: spec.events.clone(), spec })
     }
 
     /// Reports whether the hook is waited for. Helm waits for Jobs and Pods, and Argo CD for whatever has a health.
@@ -59,13 +59,13 @@ impl Hook {
     }
 }
 
-impl Head {
+impl ManifestHead {
     pub(crate) fn runs_to_an_end(&self) -> bool {
         kind::runs_to_an_end(&self.api_version, &self.kind)
     }
 }
 
-impl Direct {
+impl DirectObject {
     /// Reports whether it is a Job that is deleted when it has ended.
     pub(crate) fn expires(&self) -> bool {
         self.head.runs_to_an_end() && String::from_utf8_lossy(&self.manifest).contains("\"ttlSecondsAfterFinished\"")
@@ -83,8 +83,8 @@ impl Plan {
     }
 
     /// Reports whether the plan has an object that is no hook, with the name of this one.
-    pub(crate) fn has_ordinary(&self, object: &Direct, at: ClusterIx) -> bool {
-        let is_same = |other: &Direct| {
+    pub(crate) fn has_ordinary(&self, object: &DirectObject, at: ClusterIx) -> bool {
+        let is_same = |other: &DirectObject| {
             (&other.head.metadata.name, &other.head.kind) == (&object.head.metadata.name, &object.head.kind)
                 && (other.head.group(), self.namespace_of(other)) == (object.head.group(), self.namespace_of(object))
         };
@@ -99,7 +99,7 @@ impl Plan {
     /// Returns the namespace for the record of the hooks, unless that is the default namespace. The record may hold secrets of the
     /// application, so it is never in a namespace that has none of its objects.
     pub(crate) fn home_of_hooks(&self, at: ClusterIx) -> Option<&str> {
-        fn count<'a>(objects: impl Iterator<Item = &'a Direct>) -> BTreeMap<&'a str, usize> {
+        fn count<'a>(objects: impl Iterator<Item = &'a DirectObject>) -> BTreeMap<&'a str, usize> {
             let mut counts = BTreeMap::new();
             let namespaces = objects.filter_map(|object| object.head.metadata.namespace.as_deref());
             namespaces.for_each(|namespace| *counts.entry(namespace).or_default() += 1);

@@ -1,7 +1,7 @@
 //! Kinds that need special treatment.
 
 /// Reports whether the kind is CustomResourceDefinition.
-pub(crate) fn is_definition(api_version: &str, kind: &str) -> bool {
+pub(crate) fn is_crd(api_version: &str, kind: &str) -> bool {
     kind == "CustomResourceDefinition" && group(api_version) == "apiextensions.k8s.io"
 }
 
@@ -12,7 +12,7 @@ pub(crate) fn is_namespace(api_version: &str, kind: &str) -> bool {
 
 /// Reports whether deleting an object of the kind deletes the objects in it too.
 pub(crate) fn has_contents(api_version: &str, kind: &str) -> bool {
-    is_definition(api_version, kind) || is_namespace(api_version, kind)
+    is_crd(api_version, kind) || is_namespace(api_version, kind)
 }
 
 /// Reports whether the object is a Namespace that Kubernetes reserves. No design owns one.

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, HashMap};
 use switchyard_proto::references;
 
 use super::{
-    Direct, Plan, Reference, Variants, Work,
+    DirectObject, Plan, Reference, Variants, Work,
     relations::Name,
     target::{ClusterIx, StepIx},
 };
 
 /// An object that others may need, and where it is.
-struct Provider {
+struct ProviderStep {
     step: StepIx,
     clusters: Vec<ClusterIx>,
 }
@@ -20,8 +20,8 @@ struct Provider {
 #[derive(Default)]
 struct Providers {
     /// By group and kind.
-    kinds: HashMap<(String, String), Vec<Provider>>,
-    namespaces: HashMap<String, Vec<Provider>>,
+    kinds: HashMap<(String, String), Vec<ProviderStep>>,
+    namespaces: HashMap<String, Vec<ProviderStep>>,
     /// Empty in an undeploy, which reverses the order, and judges its deletions by what the clusters have.
     by_name: HashMap<Name, StepIx>,
 }
@@ -58,7 +58,7 @@ impl Providers {
                     None => None,
                 };
                 if let Some(known) = of_object {
-                    Provider::add(known, ix, object);
+                    ProviderStep::add(known, ix, object);
                 }
                 if !step.is_hook() && !plan.undeploys() {
                     providers.by_name.extend(plan.name_of(object).map(|name| (name, ix)));
@@ -101,7 +101,7 @@ impl Providers {
         }
     }
 
-    fn link_by_name(&self, object: &mut Direct, namespace: &str) {
+    fn link_by_name(&self, object: &mut DirectObject, namespace: &str) {
         if self.by_name.is_empty() && self.kinds.is_empty() {
             return;
         }
@@ -116,22 +116,22 @@ impl Providers {
     }
 
     /// Groups the clusters of an object by what provides its kind and its namespace there. Empty if nothing does anywhere.
-    fn containers(&self, object: &Direct, namespace: &str) -> BTreeMap<Containers, Vec<ClusterIx>> {
+    fn containers(&self, object: &DirectObject, namespace: &str) -> BTreeMap<Containers, Vec<ClusterIx>> {
         let of_kind = self.kinds.get(&(object.head.group().to_owned(), object.head.kind.clone()));
         let of_namespace = self.namespaces.get(namespace);
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         if of_kind.is_some() || of_namespace.is_some() {
             for &at in &object.clusters {
-                groups.entry((Provider::on(of_kind, at), Provider::on(of_namespace, at))).or_default().push(at);
+                groups.entry((ProviderStep::on(of_kind, at), ProviderStep::on(of_namespace, at))).or_default().push(at);
             }
         }
         groups
     }
 }
 
-impl Provider {
+impl ProviderStep {
     /// The variants of a step become one provider, so that a search does not go through them all.
-    fn add(known: &mut Vec<Self>, step: StepIx, object: &Direct) {
+    fn add(known: &mut Vec<Self>, step: StepIx, object: &DirectObject) {
         match known.last_mut() {
             Some(last) if last.step == step => last.clusters.extend(&object.clusters),
             _ => known.push(Self { step, clusters: object.clusters.clone() }),

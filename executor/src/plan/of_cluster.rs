@@ -1,13 +1,13 @@
 //! The design of one cluster of a plan. What a run does and records there must not depend on the other clusters of the run.
 
 use super::{
-    Direct, Plan, Step, Work,
+    DirectObject, Plan, Step, Work,
     target::{ClusterIx, Clusters},
 };
 
 /// The version that a cluster gets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Version {
+pub(crate) struct DeployedVersion {
     pub(crate) of_design: String,
     /// Empty if it is that of the design.
     pub(crate) of_application: String,
@@ -15,7 +15,7 @@ pub(crate) struct Version {
 
 /// Equal for the clusters of a plan that get the same version and the same variants of the same steps.
 #[derive(PartialEq, Eq, Hash)]
-pub(crate) struct Content<'a>(&'a Version, Vec<Option<u16>>);
+pub(crate) struct ClusterContentKey<'a>(&'a DeployedVersion, Vec<Option<u16>>);
 
 impl Plan {
     /// Returns a step as a cluster's design has it. Unless the clusters differ, that includes a step which is placed elsewhere.
@@ -29,7 +29,7 @@ impl Plan {
     }
 
     /// Returns the objects in a cluster's design, without its hooks.
-    pub(crate) fn objects_of(&self, at: ClusterIx) -> impl Iterator<Item = &Direct> {
+    pub(crate) fn objects_of(&self, at: ClusterIx) -> impl Iterator<Item = &DirectObject> {
         self.design_of(at).filter_map(Work::object)
     }
 
@@ -39,12 +39,12 @@ impl Plan {
     }
 
     /// Returns the objects that are deployed to a cluster, also by adapters, without hooks.
-    pub(crate) fn objects_on(&self, at: ClusterIx) -> impl Iterator<Item = &Direct> {
+    pub(crate) fn objects_on(&self, at: ClusterIx) -> impl Iterator<Item = &DirectObject> {
         self.steps.iter().filter_map(move |step| step.object_on(at))
     }
 
-    pub(crate) fn content_on(&self, at: ClusterIx) -> Content<'_> {
-        Content(&self.versions[at], self.steps.iter().map(|step| step.variant_on(at)).collect())
+    pub(crate) fn content_on(&self, at: ClusterIx) -> ClusterContentKey<'_> {
+        ClusterContentKey(&self.versions[at], self.steps.iter().map(|step| step.variant_on(at)).collect())
     }
 
     /// Returns what `of` makes of each cluster's design. It is called only once if all have the same.

@@ -10,7 +10,7 @@ use switchyard_proto::{
 use super::{
     Plan, Step, Work,
     kind::group,
-    removal::{OwnRights, Phase},
+    removal::{DeletionPhase, OwnRights},
     target::{StepIx, Steps, Target},
 };
 
@@ -31,7 +31,7 @@ pub(crate) struct Node {
     /// earlier step that does not act on its own cluster.
     pub(crate) is_ordered_by_cluster: bool,
     /// Set if the step deletes its object.
-    pub(crate) phase: Option<Phase>,
+    pub(crate) phase: Option<DeletionPhase>,
     /// Whether each unit of the step is prepared before it starts.
     pub(crate) is_prepared: bool,
 }
@@ -79,7 +79,7 @@ impl Plan {
         if self.clusters.keys().all(|at| self.sources.chart_on(at).is_none()) {
             return Vec::new();
         }
-        let is_crd = |step: &Step| !step.is_hook() && step.objects().any(|object| object.head.is_definition());
+        let is_crd = |step: &Step| !step.is_hook() && step.objects().any(|object| object.head.is_crd());
         self.steps.keys().filter(|ix| is_crd(&self.steps[*ix])).collect()
     }
 
@@ -145,14 +145,15 @@ impl Plan {
     fn used_earlier(&self, ix: StepIx, with_optional: bool) -> Vec<StepIx> {
         let step = &self.steps[ix];
         let used = step.objects().flat_map(|object| &object.refers_to);
-        let used = used.filter(|it| it.by < ix && (with_optional || !it.is_optional));
+        let used = used.filter(|reference| reference.by < ix && (with_optional || !reference.is_optional));
         let mut known: HashSet<_> = step.depends_on.iter().copied().collect();
         used.map(|reference| reference.by).filter(|by| known.insert(*by)).collect()
     }
 
-    fn phase(&self, step: &Step, own: &OwnRights) -> Phase {
-        let phases = step.objects().map(|object| Phase::of(self.to_remove(object), &self.relations(object), own));
-        phases.min().unwrap_or(Phase::Main)
+    fn phase(&self, step: &Step, own: &OwnRights) -> DeletionPhase {
+        let phases =
+            step.objects().map(|object| DeletionPhase::of(self.to_remove(object), &self.relations(object), own));
+        phases.min().unwrap_or(DeletionPhase::Main)
     }
 
     /// Reports whether a step's object is among the run's own rights. No undeclared order waits for its deletion, which comes last.
@@ -169,7 +170,7 @@ impl Step {
         let served = head.metadata.name.split_once('.').map(|(_, group)| group);
         let is_its_api =
             || later.first().object().is_some_and(|object| served == Some(group(&object.head.api_version)));
-        head.is_definition()
+        head.is_crd()
             || ((head.group(), head.kind.as_str()) == ("apiregistration.k8s.io", "APIService") && is_its_api())
     }
 

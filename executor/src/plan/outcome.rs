@@ -16,7 +16,7 @@ pub(crate) enum UnitOutcome {
 
 /// State of an earlier step on a target, as a later step sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum PredecessorState {
     /// It succeeded, has not ended yet, or has no unit on this target.
     Sound,
     Failed,
@@ -27,7 +27,7 @@ pub(crate) enum Standing {
 /// Limits for retries. They apply to consecutive attempts that ended the same way, so that one kind of trouble does not
 /// use up the retries of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Patience {
+pub(crate) struct RetryPolicy {
     /// Measured from the start of the first of these attempts.
     pub(crate) budget: Duration,
     /// Number of attempts, including the first.

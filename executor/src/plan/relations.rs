@@ -50,7 +50,7 @@ impl Relations {
         let group = group(api_version);
         let uses = references::of(group, kind, |key| object.get(key)).references;
         let mut relations = Self {
-            uses: uses.iter().map(|it| Name::new(it.kind, namespace, it.name)).collect(),
+            uses: uses.iter().map(|reference| Name::new(reference.kind, namespace, reference.name)).collect(),
             is_aggregated: Kind::of(group, kind) == Some(Kind::ClusterRole) && object["aggregationRule"].is_object(),
             ..Self::default()
         };

@@ -11,7 +11,7 @@ use super::{
 
 /// On each cluster, the deletions of one phase end before those of the next begin. Declared order takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Phase {
+pub(crate) enum DeletionPhase {
     /// Webhook configurations and policy bindings. Without their backend or parameters, they can refuse every other deletion.
     Admission,
     /// Custom resources. One of the workloads may be the operator that clears their finalizers, or the server of their API.
@@ -32,7 +32,7 @@ pub(crate) enum Phase {
 
 /// An object that is to be deleted.
 #[derive(Clone, Copy)]
-pub(crate) struct Object<'a> {
+pub(crate) struct RemovalTarget<'a> {
     pub(crate) api_version: &'a str,
     pub(crate) kind: &'a str,
     /// Ignored if the kind is cluster-scoped.
@@ -43,7 +43,7 @@ pub(crate) struct Object<'a> {
 /// Who the run is to an API server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(default)]
-pub(crate) struct User {
+pub(crate) struct KubernetesUser {
     pub(crate) username: String,
     pub(crate) groups: Vec<String>,
 }
@@ -56,9 +56,9 @@ pub(crate) struct OwnRights {
     namespaces: HashSet<String>,
 }
 
-impl Phase {
-    pub(crate) fn of(object: Object<'_>, relations: &Relations, own: &OwnRights) -> Self {
-        let Object { api_version, kind, name, .. } = object;
+impl DeletionPhase {
+    pub(crate) fn of(object: RemovalTarget<'_>, relations: &Relations, own: &OwnRights) -> Self {
+        let RemovalTarget { api_version, kind, name, .. } = object;
         match Kind::of(group(api_version), kind) {
             _ if own.include(object) => Self::OwnRights,
             _ if kind::is_namespace(api_version, kind) && own.namespaces.contains(name) => Self::OwnNamespace,
@@ -74,11 +74,15 @@ impl Phase {
 
 impl OwnRights {
     /// Adds those of the objects that give rights to `user`.
-    pub(crate) fn add<'a>(&mut self, user: &User, objects: impl Iterator<Item = (Object<'a>, &'a Relations)>) {
+    pub(crate) fn add<'a>(
+        &mut self,
+        user: &KubernetesUser,
+        objects: impl Iterator<Item = (RemovalTarget<'a>, &'a Relations)>,
+    ) {
         let account = user.username.strip_prefix(ACCOUNT).and_then(|account| account.split_once(':'));
         // Members of this group need no binding.
         let is_bound = !user.groups.iter().any(|group| group == "system:masters");
-        for (Object { api_version, kind, namespace, name }, Relations { uses, users, groups, .. }) in objects {
+        for (RemovalTarget { api_version, kind, namespace, name }, Relations { uses, users, groups, .. }) in objects {
             let is_account = (api_version, kind) == ("v1", "ServiceAccount") && account == Some((namespace, name));
             let binds = users.contains(&user.username) || groups.iter().any(|group| user.groups.contains(group));
             if is_account || (is_bound && binds) {
@@ -96,7 +100,7 @@ impl OwnRights {
         self.objects.insert(key);
     }
 
-    pub(crate) fn include(&self, Object { api_version, kind, namespace, name }: Object<'_>) -> bool {
+    pub(crate) fn include(&self, RemovalTarget { api_version, kind, namespace, name }: RemovalTarget<'_>) -> bool {
         !self.objects.is_empty()
             && ["", references::RBAC].contains(&group(api_version))
             && self.objects.contains(&key(kind, namespace, name))
@@ -115,14 +119,17 @@ mod tests {
 
     const RBAC: &str = "rbac.authorization.k8s.io/v1";
 
-    fn phases(user: &User, objects: &[(&str, &str, &str, Value)]) -> Vec<Phase> {
+    fn phases(user: &KubernetesUser, objects: &[(&str, &str, &str, Value)]) -> Vec<DeletionPhase> {
         let objects = objects.iter().map(|(api_version, kind, name, body)| {
-            (Object { api_version, kind, namespace: "shop", name }, Relations::of(api_version, kind, "shop", body))
+            (
+                RemovalTarget { api_version, kind, namespace: "shop", name },
+                Relations::of(api_version, kind, "shop", body),
+            )
         });
         let objects = objects.collect::<Vec<_>>();
         let mut own = OwnRights::default();
         own.add(user, objects.iter().map(|(object, relations)| (*object, relations)));
-        objects.iter().map(|(object, relations)| Phase::of(*object, relations, &own)).collect()
+        objects.iter().map(|(object, relations)| DeletionPhase::of(*object, relations, &own)).collect()
     }
 
     #[test]
@@ -137,11 +144,11 @@ mod tests {
             ("v1", "Namespace", "shop", json!({})),
             ("iam.example.com/v1", "ClusterRole", "deploy", json!({})),
         ];
-        let user = |name: &str, groups: &[&str]| User {
+        let user = |name: &str, groups: &[&str]| KubernetesUser {
             username: name.into(),
-            groups: groups.iter().map(|it| it.to_string()).collect(),
+            groups: groups.iter().map(|group| group.to_string()).collect(),
         };
-        use Phase::{Containers, Custom, Main, OwnNamespace, OwnRights as Own, Used};
+        use DeletionPhase::{Containers, Custom, Main, OwnNamespace, OwnRights as Own, Used};
         assert_eq!(
             phases(&user("system:serviceaccount:shop:ci", &[]), &objects),
             [Own, Own, Main, Own, Main, OwnNamespace, Custom]

@@ -3,7 +3,7 @@
 use switchyard_proto::v1;
 
 use super::{
-    Adapter, Direct, Hook,
+    AdapterWork, DirectObject, Hook,
     target::{ClusterIx, StepIx},
 };
 
@@ -25,8 +25,8 @@ pub(crate) struct Step {
 /// Work of a step on some of its clusters.
 #[derive(Clone, Debug)]
 pub(crate) enum Work {
-    Direct(Direct),
-    Adapter(Adapter),
+    Direct(DirectObject),
+    Adapter(AdapterWork),
     Hook(Hook),
 }
 
@@ -72,7 +72,7 @@ impl Work {
     }
 
     /// Returns the object that the component describes, even if an adapter writes it. A hook has none that the design keeps.
-    pub(crate) fn object(&self) -> Option<&Direct> {
+    pub(crate) fn object(&self) -> Option<&DirectObject> {
         match self {
             Self::Direct(direct) => Some(direct),
             Self::Adapter(adapter) => adapter.object.as_ref(),
@@ -84,16 +84,16 @@ impl Work {
         if let Self::Hook(hook) = self { Some(hook) } else { None }
     }
 
-    pub(crate) fn adapter(&self) -> Option<&Adapter> {
+    pub(crate) fn adapter(&self) -> Option<&AdapterWork> {
         if let Self::Adapter(adapter) = self { Some(adapter) } else { None }
     }
 
-    pub(crate) fn object_or_hook(&self) -> Option<&Direct> {
+    pub(crate) fn object_or_hook(&self) -> Option<&DirectObject> {
         self.object().or_else(|| self.hook().map(|hook| &hook.object))
     }
 
     /// Returns the object, also if that is a hook.
-    pub(crate) fn object_mut(&mut self) -> Option<&mut Direct> {
+    pub(crate) fn object_mut(&mut self) -> Option<&mut DirectObject> {
         match self {
             Self::Direct(object) | Self::Hook(Hook { object, .. }) => Some(object),
             Self::Adapter(adapter) => adapter.object.as_mut(),
@@ -127,12 +127,12 @@ impl Step {
         Some(&self.works()[usize::from(self.variant_on(at)?)])
     }
 
-    pub(crate) fn object_on(&self, at: ClusterIx) -> Option<&Direct> {
+    pub(crate) fn object_on(&self, at: ClusterIx) -> Option<&DirectObject> {
         self.work_on(at)?.object()
     }
 
     /// Returns the object of each variant.
-    pub(crate) fn objects(&self) -> impl Iterator<Item = &Direct> {
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &DirectObject> {
         self.works().iter().filter_map(Work::object)
     }
 

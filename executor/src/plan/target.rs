@@ -44,7 +44,7 @@ pub(crate) type Steps<T> = TiVec<StepIx, T>;
 /// One value per cluster, in the plan's order.
 pub(crate) type Clusters<T> = TiVec<ClusterIx, T>;
 /// One value per adapter address, in the plan's order.
-pub(crate) type Adapters<T> = TiVec<AdapterIx, T>;
+pub(crate) type PerAdapter<T> = TiVec<AdapterIx, T>;
 
 /// Cluster or adapter address where a step is carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,7 +64,7 @@ impl Target {
 #[derive(Clone, Debug)]
 pub(crate) struct Targets<T> {
     pub(crate) clusters: Clusters<T>,
-    pub(crate) adapters: Adapters<T>,
+    pub(crate) adapters: PerAdapter<T>,
 }
 
 impl<T> Targets<T> {

@@ -27,7 +27,9 @@ impl<'a> Replacement<'a> {
 
     /// Returns the served versions in which objects could show a loss. There are none if the target only adds.
     pub(crate) fn versions_to_check(self) -> Vec<&'a str> {
-        let served = versions(self.live).filter(|it| it["served"] == true).filter_map(|it| it["name"].as_str());
+        let served = versions(self.live)
+            .filter(|version| version["served"] == true)
+            .filter_map(|version| version["name"].as_str());
         let is_narrowed = |name: &&str| {
             version(self.target, name).is_null() || narrows(schema(self.live, name), schema(self.target, name))
         };
@@ -37,7 +39,9 @@ impl<'a> Replacement<'a> {
     /// Returns what an object would lose that was read in `name`: paths of fields, and versions in which it was written.
     pub(crate) fn lost(self, name: &str, object: &Value) -> BTreeSet<String> {
         let written = entries(object).filter_map(|entry| Some(entry.api_version()?.rsplit_once('/')?.1));
-        let dropped = written.filter(|it| version(self.target, it).is_null() && !version(self.live, it).is_null());
+        let dropped = written.filter(|version_name| {
+            version(self.target, version_name).is_null() && !version(self.live, version_name).is_null()
+        });
         let mut lost = dropped.map(|name| format!("version {name}")).collect();
         if !version(self.target, name).is_null() {
             collect(object, (schema(self.live, name), schema(self.target, name)), "", &mut lost);
@@ -51,7 +55,7 @@ fn versions(crd: &Value) -> impl Iterator<Item = &Value> {
 }
 
 fn version<'a>(crd: &'a Value, name: &str) -> &'a Value {
-    versions(crd).find(|it| it["name"] == name).unwrap_or(&Value::Null)
+    versions(crd).find(|version| version["name"] == name).unwrap_or(&Value::Null)
 }
 
 fn schema<'a>(crd: &'a Value, name: &str) -> &'a Value {
@@ -60,17 +64,19 @@ fn schema<'a>(crd: &'a Value, name: &str) -> &'a Value {
 
 /// Returns the schema of a member of a map, if it has one.
 fn member<'a>(schema: &'a Value, key: &str) -> Option<&'a Value> {
-    schema["properties"].get(key).or(schema.get("additionalProperties").filter(|it| **it != false))
+    schema["properties"].get(key).or(schema.get("additionalProperties").filter(|additional| **additional != false))
 }
 
 /// Reports whether `live` allows a field that `target` would drop.
 fn narrows(live: &Value, target: &Value) -> bool {
-    let drops = |inner: &Value, other: Option<&Value>| other.map_or(target[PRESERVES] != true, |it| narrows(inner, it));
+    let drops = |inner: &Value, other: Option<&Value>| {
+        other.map_or(target[PRESERVES] != true, |target_schema| narrows(inner, target_schema))
+    };
     (live[PRESERVES] == true && target[PRESERVES] != true)
         || live["properties"].as_object().into_iter().flatten().any(|(key, inner)| drops(inner, member(target, key)))
         || ["additionalProperties", "items"]
             .iter()
-            .any(|key| live.get(key).is_some_and(|it| drops(it, target.get(key))))
+            .any(|key| live.get(key).is_some_and(|live_schema| drops(live_schema, target.get(key))))
 }
 
 fn collect(value: &Value, (live, target): (&Value, &Value), path: &str, lost: &mut BTreeSet<String>) {

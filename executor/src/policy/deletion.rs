@@ -4,7 +4,7 @@
 //! DELETE needs a [`Permit`], which nothing else can make. When in doubt the object stays: that costs a message, and a deleted
 //! volume cannot be brought back.
 //!
-//! [`State`] holds what a run has learned and done so far, and [`Judge`] collects the [`Facts`] about one object from it.
+//! [`DeletionState`] holds what a run has learned and done so far, and [`DeletionJudge`] collects the [`DeletionFacts`] about one object from it.
 
 mod copies;
 pub(crate) mod hook;
@@ -18,12 +18,12 @@ use std::collections::BTreeSet;
 
 use switchyard_proto::v1::KeepReason;
 
-use self::keep::Occasion;
+use self::keep::DeletionTrigger;
 pub(crate) use self::{
-    copies::Found,
-    judge::{Content, Judge, is_kept_crd},
+    copies::ExistingObject,
+    judge::{ContentClass, DeletionJudge, is_kept_crd},
     pods::Staying,
-    state::State,
+    state::DeletionState,
 };
 use crate::{
     plan::kind,
@@ -31,7 +31,7 @@ use crate::{
         fields,
         ownership::{
             COMPONENT_ID, Instance, Owner, helm, owner,
-            tracking::{self, Tracking, User},
+            tracking::{self, SharingDesign, Tracking},
         },
         proof::DEPENDS_ON,
         responses::failure::{Failure, Reason, capped},
@@ -50,25 +50,25 @@ pub(crate) struct Live<'a> {
 
 /// Everything that the decision depends on, beside the object.
 #[derive(Clone, Debug)]
-struct Facts<'a> {
+struct DeletionFacts<'a> {
     instance: &'a Instance,
     /// Other default namespaces with which this same deployment was made.
     same: &'a BTreeSet<String>,
-    occasion: Occasion,
+    trigger: DeletionTrigger,
     /// Whether the run gives its objects up, instead of deleting them.
     keeps_objects: bool,
-    role: Role<'a>,
+    role: PlanRelation<'a>,
     /// Namespace of another deployment of the design that may use the object without having recorded that.
     unrecorded_user: Option<&'a str>,
     /// An object that stays and needs this one.
-    need: Option<Need>,
+    need: Option<DependentObject>,
     /// Contents of a Namespace or CRD; `None` until they have been listed.
     contents: Option<&'a Contents>,
 }
 
 /// Relation of the object to the plan.
 #[derive(Clone, Debug)]
-enum Role<'a> {
+enum PlanRelation<'a> {
     Planned {
         /// The keep annotation in the design.
         keep: Option<String>,
@@ -83,7 +83,7 @@ enum Role<'a> {
         may_be_copy: bool,
         plan: Plausible<'a>,
         /// Why the run prunes nothing, or nothing more.
-        hold: Option<&'a Kept>,
+        hold: Option<&'a KeepDecision>,
     },
 }
 
@@ -99,7 +99,7 @@ enum Plausible<'a> {
 
 /// An object that stays and needs another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Need {
+struct DependentObject {
     /// The object and why it stays, for a message.
     by: String,
     stay: Stay,
@@ -131,14 +131,14 @@ pub(crate) struct Contents {
 
 /// What happens to an object.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub(crate) enum DeletionDecision {
     Delete(Permit),
     /// It depends on the contents: list them and ask again.
     ListContents,
     /// The object stays, and the instance stops using it.
-    Leave(Exit, Kept),
+    Leave(Exit, KeepDecision),
     /// The object stays as it is.
-    Keep(Kept),
+    Keep(KeepDecision),
 }
 
 /// Permission to delete an object in the state in which it was judged.
@@ -155,9 +155,9 @@ pub(crate) enum Exit {
     /// The owner's record is replaced by one without the run's default namespace.
     Owner(Tracking),
     /// The same for a user's record, which is removed if `None`.
-    User(Option<User>),
+    User(Option<SharingDesign>),
     /// The object passes to this user.
-    PassTo(User),
+    PassTo(SharingDesign),
     /// All of the design's fields are removed.
     RemoveFields,
     /// Its values stay, and the design's marks and field manager are removed.
@@ -166,7 +166,7 @@ pub(crate) enum Exit {
 
 /// Why an object is not deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Kept {
+pub(crate) struct KeepDecision {
     pub(crate) reason: KeepReason,
     /// Follows "… is kept: ".
     pub(crate) message: String,
@@ -180,78 +180,85 @@ pub(crate) struct Kept {
 enum Relation {
     /// Without a record if an adapter or an earlier format version wrote the object.
     Owner(Option<Tracking>),
-    User(User),
+    User(SharingDesign),
 }
 
-fn decide(object: Live<'_>, facts: &Facts<'_>) -> Decision {
+fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
     let relation = match relation(object, facts) {
         Ok(relation) => relation,
-        Err(kept) => return Decision::Keep(kept),
+        Err(kept) => return DeletionDecision::Keep(kept),
     };
     if let Some(kept) = untouchable(object, &relation, facts) {
-        return Decision::Keep(kept);
+        return DeletionDecision::Keep(kept);
     }
     if facts.keeps_objects {
         let is_owner = matches!(relation, Relation::Owner(_));
         return match exit(object, relation, facts) {
             None | Some((Exit::RemoveFields, _)) => {
                 let exit = if is_owner { Exit::Disown } else { Exit::User(None) };
-                Decision::Leave(exit, Kept::new(KeepReason::Disowned, "it stays, and leaves the deployment"))
+                DeletionDecision::Leave(
+                    exit,
+                    KeepDecision::new(KeepReason::Disowned, "it stays, and leaves the deployment"),
+                )
             }
-            Some((exit, kept)) => Decision::Leave(exit, kept),
+            Some((exit, kept)) => DeletionDecision::Leave(exit, kept),
         };
     }
     let Metadata { uid, resource_version, .. } = object.metadata;
     if object.is_terminating() && matches!(relation, Relation::Owner(_)) {
-        return Decision::Delete(Permit { uid: uid.clone(), resource_version: None });
+        return DeletionDecision::Delete(Permit { uid: uid.clone(), resource_version: None });
     }
     let exit = exit(object, relation, facts);
     // What the instance still needs, it keeps using. A Namespace or CRD is safe anyway, as long as it holds something.
-    let binds = |need: &&Need| exit.is_none() || (need.stay != Stay::Passed && !object.has_contents());
+    let binds = |need: &&DependentObject| exit.is_none() || (need.stay != Stay::Passed && !object.has_contents());
     if let Some(need) = facts.need.as_ref().filter(binds) {
-        return Decision::Keep(needed(object, need));
+        return DeletionDecision::Keep(needed(object, need));
     }
     if let Some((exit, kept)) = exit {
-        return Decision::Leave(exit, kept);
+        return DeletionDecision::Leave(exit, kept);
     }
     if object.has_contents() {
-        let Some(contents) = facts.contents else { return Decision::ListContents };
+        let Some(contents) = facts.contents else { return DeletionDecision::ListContents };
         if let Some(kept) = contents.objection() {
-            return Decision::Keep(kept);
+            return DeletionDecision::Keep(kept);
         }
     } else if let Some(namespace) = facts.unrecorded_user {
         let text = format!(
             "a copy of the design in namespace {namespace} may use it; deploy or undeploy that copy first, or delete the object by hand"
         );
-        return Decision::Keep(Kept::new(KeepReason::PossibleCopy, text));
+        return DeletionDecision::Keep(KeepDecision::new(KeepReason::PossibleCopy, text));
     }
-    Decision::Delete(Permit { uid: uid.clone(), resource_version: Some(resource_version.clone()) })
+    DeletionDecision::Delete(Permit { uid: uid.clone(), resource_version: Some(resource_version.clone()) })
 }
 
 /// Returns the evidence that the instance applied or shares this very object.
-fn relation(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Result<Relation, Kept> {
+fn relation(
+    object: Live<'_>,
+    DeletionFacts { instance, role, .. }: &DeletionFacts<'_>,
+) -> Result<Relation, KeepDecision> {
     let metadata = object.metadata;
     let address = object.address();
-    let is_planned = matches!(role, Role::Planned { .. });
+    let is_planned = matches!(role, PlanRelation::Planned { .. });
     let owner = if is_planned { instance.owner_of_planned(metadata) } else { owner(metadata, &instance.id) };
     if owner != Owner::Ours
-        && let Some(user) = User::all(metadata, &address).find(|user| user.tracking.id == instance.id)
+        && let Some(user) = SharingDesign::all(metadata, &address).find(|user| user.tracking.id == instance.id)
     {
         return Ok(Relation::User(user));
     }
     if object.is_protected() {
         return if owner == Owner::Ours { Ok(Relation::Owner(None)) } else { Err(protected()) };
     }
-    let not_ours =
-        |reason, text: String| Err(Kept { failure: is_planned.then_some(Reason::NotOurs), ..Kept::new(reason, text) });
+    let not_ours = |reason, text: String| {
+        Err(KeepDecision { failure: is_planned.then_some(Reason::NotOurs), ..KeepDecision::new(reason, text) })
+    };
     match (owner, Tracking::on(metadata)) {
-        (Owner::Design(other), _) if object.has_contents() || matches!(role, Role::Planned { shares: true, .. }) => {
+        (Owner::Design(other), _) if object.has_contents() || matches!(role, PlanRelation::Planned { shares: true, .. }) => {
             Err(shared(other, format!("it belongs to design {other}")))
         }
         (Owner::Design(other), _) => not_ours(KeepReason::NotOurs, format!("it carries the mark of design {other}, not of {}", instance.id)),
         // A deployment leaves such a Namespace or CRD as it is, so its undeploy has not failed.
         (Owner::Nobody, _) if object.has_contents() && let Some(release) = helm::Release::of(metadata) => {
-            Err(Kept::new(KeepReason::HelmRelease, format!("it belongs to {release}")))
+            Err(KeepDecision::new(KeepReason::HelmRelease, format!("it belongs to {release}")))
         }
         (Owner::Nobody, _) => not_ours(KeepReason::NotOurs, "it carries no design's mark, so it was not deployed by this engine".into()),
         (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => Ok(Relation::Owner(Some(tracking))),
@@ -259,12 +266,12 @@ fn relation(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Resul
             KeepReason::Copy,
             "its tracking annotation names another object or design, so it is a copy; delete it by hand if it is not needed".into(),
         ),
-        (Owner::Ours, None) if matches!(role, Role::Planned { by_adapter: true, .. }) => Ok(Relation::Owner(None)),
+        (Owner::Ours, None) if matches!(role, PlanRelation::Planned { by_adapter: true, .. }) => Ok(Relation::Owner(None)),
         (Owner::Ours, None) if !instance.has_applied(metadata) => not_ours(
             KeepReason::NotOurs,
             "it has the design's label, but an adapter or somebody else created it; delete it by hand if it is not needed".into(),
         ),
-        (Owner::Ours, None) if matches!(role, Role::Dropped { may_be_copy: true, .. }) => not_ours(
+        (Owner::Ours, None) if matches!(role, PlanRelation::Dropped { may_be_copy: true, .. }) => not_ours(
             KeepReason::PossibleCopy,
             "it has no tracking annotation and may be a copy of what the plan has in another namespace; delete it by hand if it is \
              not needed".into(),
@@ -274,15 +281,17 @@ fn relation(object: Live<'_>, Facts { instance, role, .. }: &Facts<'_>) -> Resul
 }
 
 /// Returns why the run may neither delete nor leave an object of the design.
-fn untouchable(object: Live<'_>, relation: &Relation, facts: &Facts<'_>) -> Option<Kept> {
+fn untouchable(object: Live<'_>, relation: &Relation, facts: &DeletionFacts<'_>) -> Option<KeepDecision> {
     let tracking = relation.tracking();
-    if let Some(tracking) = tracking.filter(|it| !it.default_namespaces.iter().any(|it| facts.is_own(it))) {
+    if let Some(tracking) =
+        tracking.filter(|tracking| !tracking.default_namespaces.iter().any(|namespace| facts.is_own(namespace)))
+    {
         let text = format!(
             "it was deployed with default namespace {}; run with that `default_namespace` to remove it, and give each copy of \
              the design its own `instance`",
             tracking.namespaces()
         );
-        return Some(Kept::new(KeepReason::OtherInstance, text));
+        return Some(KeepDecision::new(KeepReason::OtherInstance, text));
     }
     // The record of a user is no part of the object as its owner has paused it.
     if object.is_paused()
@@ -290,16 +299,16 @@ fn untouchable(object: Live<'_>, relation: &Relation, facts: &Facts<'_>) -> Opti
         && (matches!(relation, Relation::Owner(_)) || object.is_protected())
     {
         let text = "it has `switchyard.dev/apply: paused`; remove that to have it deleted";
-        return Some(Kept::new(KeepReason::Paused, text));
+        return Some(KeepDecision::new(KeepReason::Paused, text));
     }
     let may_be_deleted = matches!(relation, Relation::Owner(_))
         && !object.is_protected()
         && !object.is_terminating()
         && !facts.keeps_objects;
     if may_be_deleted {
-        let declared = if let Role::Planned { keep, .. } = &facts.role { keep.clone() } else { None };
-        if let Some(keep) = declared.or_else(|| object.keep(facts.occasion)) {
-            return Some(Kept::new(
+        let declared = if let PlanRelation::Planned { keep, .. } = &facts.role { keep.clone() } else { None };
+        if let Some(keep) = declared.or_else(|| object.keep(facts.trigger)) {
+            return Some(KeepDecision::new(
                 KeepReason::KeepAnnotation,
                 format!("it has `{keep}`; remove that to have it deleted"),
             ));
@@ -313,37 +322,38 @@ fn untouchable(object: Live<'_>, relation: &Relation, facts: &Facts<'_>) -> Opti
             "{release} has it too; if that release no longer needs it, delete it by hand, or deploy it with `helm` in \
              take_over_managers first"
         );
-        return Some(Kept::new(KeepReason::HelmRelease, text));
+        return Some(KeepDecision::new(KeepReason::HelmRelease, text));
     }
-    let Role::Dropped { is_current, plan, hold, .. } = facts.role else {
+    let PlanRelation::Dropped { is_current, plan, hold, .. } = facts.role else {
         return facts.need.as_ref().filter(|need| need.stay == Stay::Withheld).map(|need| needed(object, need));
     };
     if is_current {
-        return Some(Kept::new(KeepReason::InPlan, "this run applied it through another API group"));
+        return Some(KeepDecision::new(KeepReason::InPlan, "this run applied it through another API group"));
     }
-    let doubt = match plan {
+    let why = match plan {
         Plausible::Empty => "the plan has no steps; check the design",
-        Plausible::Of(origins) if !origins.contains(tracking.map_or("", |it| &it.origin)) => {
+        Plausible::Of(origins) if !origins.contains(tracking.map_or("", |tracking| &tracking.origin)) => {
             "the design has no id, and no object in common with the deployment that left it, which may be another design of the \
              same name; give the design an id"
         }
         Plausible::Yes | Plausible::Of(_) => return hold.cloned(),
     };
-    Some(Kept::not_attempted(KeepReason::ImplausiblePlan, format!("{doubt}, or set `allow_prune_all`")))
+    Some(KeepDecision::not_attempted(KeepReason::ImplausiblePlan, format!("{why}, or set `allow_prune_all`")))
 }
 
 /// Returns how the instance leaves an object that others use; `None` if it is the last user.
-fn exit(object: Live<'_>, relation: Relation, facts: &Facts<'_>) -> Option<(Exit, Kept)> {
-    let has_others = |tracking: &&Tracking| !tracking.default_namespaces.iter().all(|it| facts.is_own(it));
+fn exit(object: Live<'_>, relation: Relation, facts: &DeletionFacts<'_>) -> Option<(Exit, KeepDecision)> {
+    let has_others =
+        |tracking: &&Tracking| !tracking.default_namespaces.iter().all(|namespace| facts.is_own(namespace));
     let instance = facts.instance;
     if let Some(mut tracking) = relation.tracking().filter(has_others).cloned() {
-        tracking.default_namespaces.retain(|it| !facts.is_own(it));
+        tracking.default_namespaces.retain(|namespace| !facts.is_own(namespace));
         let text = format!("the deployment with default namespace {} uses it too", tracking.namespaces());
         let exit = match relation {
             Relation::Owner(_) => Exit::Owner(tracking),
-            Relation::User(user) => Exit::User(Some(User { tracking, ..user })),
+            Relation::User(user) => Exit::User(Some(SharingDesign { tracking, ..user })),
         };
-        return Some((exit, Kept::new(KeepReason::Shared, text)));
+        return Some((exit, KeepDecision::new(KeepReason::Shared, text)));
     }
     if object.is_protected() {
         return Some((Exit::RemoveFields, protected()));
@@ -353,10 +363,11 @@ fn exit(object: Live<'_>, relation: Relation, facts: &Facts<'_>) -> Option<(Exit
             Some((Exit::User(None), shared(other, format!("it belongs to design {other}"))))
         }
         (Relation::User(_), _) => {
-            Some((Exit::User(None), Kept::new(KeepReason::NotOurs, "its ownership label was removed")))
+            Some((Exit::User(None), KeepDecision::new(KeepReason::NotOurs, "its ownership label was removed")))
         }
         (Relation::Owner(_), _) => {
-            let heir = User::all(object.metadata, &object.address()).find(|user| user.tracking.id != instance.id)?;
+            let heir =
+                SharingDesign::all(object.metadata, &object.address()).find(|user| user.tracking.id != instance.id)?;
             let kept =
                 shared(&heir.tracking.id, format!("design {} uses it too, and becomes its owner", heir.tracking.id));
             Some((Exit::PassTo(heir), kept))
@@ -364,24 +375,27 @@ fn exit(object: Live<'_>, relation: Relation, facts: &Facts<'_>) -> Option<(Exit
     }
 }
 
-fn needed(object: Live<'_>, Need { by, stay }: &Need) -> Kept {
+fn needed(object: Live<'_>, DependentObject { by, stay }: &DependentObject) -> KeepDecision {
     let failure = match stay {
         Stay::Failed => Some(Reason::StillNeeded),
         Stay::Planned if object.has_contents() => Some(Reason::ForeignContents),
         Stay::Passed | Stay::Kept | Stay::Planned | Stay::Withheld => None,
     };
-    Kept { failure, ..Kept::new(KeepReason::StillNeeded, format!("it is needed by {by}")) }
+    KeepDecision { failure, ..KeepDecision::new(KeepReason::StillNeeded, format!("it is needed by {by}")) }
 }
 
-fn shared(with: &str, message: String) -> Kept {
-    Kept { shared_with: Some(with.into()), ..Kept::new(KeepReason::Shared, message) }
+fn shared(with: &str, message: String) -> KeepDecision {
+    KeepDecision { shared_with: Some(with.into()), ..KeepDecision::new(KeepReason::Shared, message) }
 }
 
-fn protected() -> Kept {
-    Kept::new(KeepReason::Protected, "`default` and `kube-*` are never deleted; only the design's fields are removed")
+fn protected() -> KeepDecision {
+    KeepDecision::new(
+        KeepReason::Protected,
+        "`default` and `kube-*` are never deleted; only the design's fields are removed",
+    )
 }
 
-impl Facts<'_> {
+impl DeletionFacts<'_> {
     /// Reports whether runs with this default namespace are of the run's own deployment.
     fn is_own(&self, default_namespace: &str) -> bool {
         self.instance.default_namespace == default_namespace || self.same.contains(default_namespace)
@@ -409,31 +423,31 @@ impl Live<'_> {
         fields::pauses(self.metadata.annotations.get(fields::APPLY).map(String::as_str))
     }
 
-    fn keep(&self, occasion: Occasion) -> Option<String> {
+    fn keep(&self, trigger: DeletionTrigger) -> Option<String> {
         let entries = self.metadata.annotations.iter().chain(&self.metadata.labels);
-        keep::requested(entries.map(|(key, value)| (key.as_str(), value.as_str())), occasion)
+        keep::requested(entries.map(|(key, value)| (key.as_str(), value.as_str())), trigger)
     }
 
     /// Returns the id of the object's component in a design, and the ids of those that it depends on.
     pub(crate) fn component(&self, design: &str) -> (String, Vec<String>) {
         let noted = |key: &str| self.metadata.annotations.get(key).cloned().unwrap_or_default();
-        let user = User::all(self.metadata, &self.address()).find(|user| user.tracking.id == design);
+        let user = SharingDesign::all(self.metadata, &self.address()).find(|user| user.tracking.id == design);
         let (id, depends_on) =
-            user.map_or_else(|| (noted(COMPONENT_ID), noted(DEPENDS_ON)), |it| (it.component, it.depends_on));
+            user.map_or_else(|| (noted(COMPONENT_ID), noted(DEPENDS_ON)), |user| (user.component, user.depends_on));
         (id, depends_on.split(',').filter(|id| !id.is_empty()).map(String::from).collect())
     }
 }
 
 impl Contents {
     /// Returns why a Namespace or CRD with these contents stays.
-    pub(crate) fn objection(&self) -> Option<Kept> {
+    pub(crate) fn objection(&self) -> Option<KeepDecision> {
         let (reason, failure, what) = match self {
             Self { kept: Some(what), .. } => (KeepReason::StillNeeded, None, what),
             Self { foreign: Some(what), .. } => (KeepReason::ForeignContents, Some(Reason::ForeignContents), what),
             Self { remaining: Some(what), .. } => (KeepReason::StillNeeded, Some(Reason::ForeignContents), what),
             _ => return None,
         };
-        Some(Kept { failure, ..Kept::new(reason, format!("it holds {what}")) })
+        Some(KeepDecision { failure, ..KeepDecision::new(reason, format!("it holds {what}")) })
     }
 }
 
@@ -444,7 +458,7 @@ impl Permit {
     }
 }
 
-impl Kept {
+impl KeepDecision {
     pub(crate) fn new(reason: KeepReason, message: impl Into<String>) -> Self {
         Self { reason, message: capped(&message.into()), failure: None, shared_with: None }
     }

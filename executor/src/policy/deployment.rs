@@ -19,11 +19,11 @@ use switchyard_proto::{
 };
 
 use self::{
-    acknowledged::{Acknowledged, Call},
-    objects::Objects,
+    acknowledged::{Acknowledged, ComponentAcknowledgement},
+    objects::CompressedObjectList,
     revisions::Revision,
 };
-use crate::plan::{Plan, Version, target::ClusterIx};
+use crate::plan::{DeployedVersion, Plan, target::ClusterIx};
 
 /// Maximum size of the record in bytes. All annotations of an object may have 256 KiB, and the list of kinds takes up to half.
 const MOST_BYTES: usize = 96 * 1024;
@@ -57,7 +57,7 @@ pub(crate) struct Deployment {
     /// Set by the undeploy of such a user. It hides what the lock namespace still records.
     pub(crate) is_removed: bool,
     /// What was last applied; `None` if that is not known.
-    pub(crate) objects: Option<Objects>,
+    pub(crate) objects: Option<CompressedObjectList>,
     /// Id of the plan that was last applied.
     pub(crate) plan: String,
     /// The revision that was last applied, and the one that the last run tried; 0 for none.
@@ -82,25 +82,25 @@ pub(crate) struct Deployment {
 
 /// How a run has ended on a cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct End {
+pub(crate) struct DeploymentResult {
     pub(crate) undeploys: bool,
     pub(crate) partial: bool,
     pub(crate) state: State,
     pub(crate) time: String,
     /// The objects of the plan.
-    pub(crate) objects: BTreeSet<objects::Object>,
-    pub(crate) left: Left,
+    pub(crate) objects: BTreeSet<objects::RecordedObject>,
+    pub(crate) left: RemainingObjects,
     /// The plan as a revision; `None` if the cluster does not have it as one.
     pub(crate) revision: Option<Revision>,
     /// The Helm release that the run takes over, as a revision.
     pub(crate) replaced: Option<Revision>,
     pub(crate) history_max: usize,
-    pub(crate) adapter_calls: Vec<Call>,
+    pub(crate) adapter_calls: Vec<ComponentAcknowledgement>,
 }
 
 /// What a run has found of the design and left in place, beside the objects that it deploys.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Left {
+pub(crate) struct RemainingObjects {
     pub(crate) of_its_own: bool,
     /// Objects that were deployed with another default namespace.
     pub(crate) of_copies: bool,
@@ -124,7 +124,8 @@ pub(crate) fn parse(text: &str) -> Vec<Deployment> {
 
 /// Returns the text of a record. If it is too long, the first deployments are left out: the Leases beside their objects have them too.
 pub(crate) fn text(all: &[Deployment]) -> String {
-    let mut texts: Vec<_> = all.iter().map(|it| serde_json::to_string(it).expect("keys are strings")).collect();
+    let mut texts: Vec<_> =
+        all.iter().map(|deployment| serde_json::to_string(deployment).expect("keys are strings")).collect();
     while texts.len() > 1 && texts.iter().map(String::len).sum::<usize>() > MOST_BYTES {
         texts.remove(0);
     }
@@ -135,10 +136,10 @@ pub(crate) fn text(all: &[Deployment]) -> String {
 /// person's kubeconfig, and means nothing to a design whose objects name their namespace or have none.
 pub(crate) fn position(all: &[Deployment], run: &Deployment) -> Option<usize> {
     let find = |is_same: &dyn Fn(&Deployment) -> bool| all.iter().position(is_same);
-    find(&|it| it.default_namespaces.iter().any(|it| it == run.default_namespace()))
-        .or_else(|| find(&|it| it.namespace == run.namespace))
-        .or_else(|| find(&|it| it.objects.is_some() && it.objects == run.objects))
-        .or_else(|| find(&|it| it.namespace.is_empty()))
+    find(&|deployment| deployment.default_namespaces.iter().any(|namespace| namespace == run.default_namespace()))
+        .or_else(|| find(&|deployment| deployment.namespace == run.namespace))
+        .or_else(|| find(&|deployment| deployment.objects.is_some() && deployment.objects == run.objects))
+        .or_else(|| find(&|deployment| deployment.namespace.is_empty()))
 }
 
 /// Adds the deployments of another Lease of the design.
@@ -194,7 +195,7 @@ impl Deployment {
     pub(crate) fn of(plan: &Plan, at: ClusterIx) -> Self {
         let default = &plan.options.default_namespace;
         let named = plan.design_of(at).filter_map(|work| work.object_or_hook()?.head.metadata.namespace.as_ref());
-        let Version { of_design, of_application } = &plan.versions[at];
+        let DeployedVersion { of_design, of_application } = &plan.versions[at];
         let namespace = plan.home_of_hooks(at).unwrap_or(default).to_owned();
         Self {
             design: plan.design_key().to_owned(),
@@ -226,17 +227,17 @@ impl Deployment {
         !self.is_removed
             && (is_derived
                 || self.design == *name
-                || (is_named && instance.as_ref().is_none_or(|it| self.instance == *it)))
+                || (is_named && instance.as_ref().is_none_or(|instance| self.instance == *instance)))
             && (namespace.is_empty() || self.namespace.is_empty() || is_in(namespace))
             && labels.iter().all(|(key, value)| self.labels.get(key) == Some(value))
     }
 
     /// Returns what is recorded once this run has ended; `None` for nothing. `former` is what was recorded before it.
-    pub(crate) fn after(&self, former: Option<&Self>, end: &End) -> Option<Self> {
-        let serial = former.map_or(0, |it| it.serial) + 1;
+    pub(crate) fn after(&self, former: Option<&Self>, end: &DeploymentResult) -> Option<Self> {
+        let serial = former.map_or(0, |former| former.serial) + 1;
         let caller = self.caller.clone();
         let run = self.run.clone();
-        let former = former.filter(|it| !it.is_removed);
+        let former = former.filter(|former| !former.is_removed);
         let known = former.cloned().unwrap_or_default();
         // Whoever deploys all of it by hand takes it out of its project, which could otherwise prune it.
         let has_changed_nothing = matches!(end.state, State::Untouched | State::RolledBack);
@@ -266,14 +267,14 @@ impl Deployment {
         labels
     }
 
-    fn deployed(&self, former: Option<&Self>, mut next: Self, end: &End) -> Self {
+    fn deployed(&self, former: Option<&Self>, mut next: Self, end: &DeploymentResult) -> Self {
         next.design = self.design.clone();
         next.name = self.name.clone();
         next.instance = self.instance.clone();
         if !end.partial || next.namespace.is_empty() {
             next.namespace.clone_from(&self.namespace);
         }
-        next.default_namespaces.retain(|it| it != self.default_namespace());
+        next.default_namespaces.retain(|namespace| namespace != self.default_namespace());
         next.default_namespaces.push(self.default_namespace().to_owned());
         if end.left.is_nothing && !end.partial && end.state == State::Deployed {
             next.namespaces.clear();
@@ -305,10 +306,10 @@ impl Deployment {
             }
             next.objects = match former {
                 Some(former) if end.partial => {
-                    let all = former.objects.as_ref().and_then(Objects::unpack);
-                    all.and_then(|all| Objects::pack(all.union(&end.objects)))
+                    let all = former.objects.as_ref().and_then(CompressedObjectList::unpack);
+                    all.and_then(|all| CompressedObjectList::pack(all.union(&end.objects)))
                 }
-                _ => Objects::pack(&end.objects),
+                _ => CompressedObjectList::pack(&end.objects),
             };
         }
         if end.revision.is_some() {
@@ -317,22 +318,22 @@ impl Deployment {
         next
     }
 
-    fn undeployed(&self, former: &Self, mut next: Self, end: &End) -> Option<Self> {
+    fn undeployed(&self, former: &Self, mut next: Self, end: &DeploymentResult) -> Option<Self> {
         let mut others = former.default_namespaces.clone();
-        others.retain(|it| it != self.default_namespace());
+        others.retain(|namespace| namespace != self.default_namespace());
         match end.state {
             State::Undeployed if end.left.of_copies && (!others.is_empty() || former.namespace.is_empty()) => {
                 // The objects stay, for the runs with another default namespace.
                 return Some(Self { serial: next.serial, default_namespaces: others, ..former.clone() });
             }
             State::Undeployed if end.partial => {
-                let all = former.objects.as_ref().and_then(Objects::unpack);
-                next.objects = all.and_then(|all| Objects::pack(all.difference(&end.objects)));
+                let all = former.objects.as_ref().and_then(CompressedObjectList::unpack);
+                next.objects = all.and_then(|all| CompressedObjectList::pack(all.difference(&end.objects)));
                 next.state = former.state;
                 next.partial = true;
             }
             State::Undeployed if end.left.of_its_own => {
-                next.objects = Objects::pack([]);
+                next.objects = CompressedObjectList::pack([]);
                 // They hold the values of Secrets that are gone, and a later deployment with this name must not go back to them.
                 next.revisions.clear();
             }

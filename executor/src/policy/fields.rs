@@ -13,10 +13,10 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use crate::{
-    plan::{Head, kind},
+    plan::{ManifestHead, kind},
     policy::{
         managed_fields::{self, entries},
-        ownership::{MARKS, is_of_a_design},
+        ownership::{OWNERSHIP_ANNOTATIONS, is_of_a_design},
         proof::revert,
     },
 };
@@ -64,9 +64,9 @@ impl Policy {
         let mut ignored: Vec<_> = listed.split([',', '\n']).filter_map(|text| pointer(text.trim())).collect();
         if manifest["kind"] == "Secret" {
             // The API server moves `stringData` into `data`, so both name the same values.
-            let of_values = ignored.iter().filter(|it| it[0] == "data" || it[0] == "stringData");
-            let both =
-                of_values.flat_map(|it| ["data", "stringData"].map(|map| [&[map.to_owned()], &it[1..]].concat()));
+            let of_values = ignored.iter().filter(|pointer| pointer[0] == "data" || pointer[0] == "stringData");
+            let both = of_values
+                .flat_map(|pointer| ["data", "stringData"].map(|map| [&[map.to_owned()], &pointer[1..]].concat()));
             ignored.extend(both.collect::<Vec<_>>());
         }
         if is_aggregated(&manifest) && !manifest["rules"].is_null() {
@@ -84,7 +84,7 @@ impl Policy {
 
     /// Reports whether an object is deleted and created again if an immutable field changes. The option of a whole run, `by_run`,
     /// does not reach objects whose deletion destroys data.
-    pub(crate) fn recreates(&self, head: &Head, live: &Value, by_run: bool) -> bool {
+    pub(crate) fn recreates(&self, head: &ManifestHead, live: &Value, by_run: bool) -> bool {
         let holds_data = kind::has_contents(&head.api_version, &head.kind)
             || matches!((head.group(), head.kind.as_str()), ("", "PersistentVolume" | "PersistentVolumeClaim"))
             || live["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete";
@@ -117,19 +117,19 @@ pub(crate) fn is_paused(live: &Value) -> bool {
 
 /// Returns the annotation or label with which somebody has made a live object create-only, as `key: value`. One that a design has
 /// applied does not count, or removing it from the design could never take effect.
-pub(crate) fn create_only_mark(live: &Value) -> Option<String> {
+pub(crate) fn create_only_marker(live: &Value) -> Option<String> {
     let has = |map: &str, key: &str, wanted: &str| {
         is(live["metadata"][map][key].as_str(), wanted)
             && !entries(live).any(|entry| is_of_a_design(entry.manager) && entry.has(&["metadata", map, key]))
     };
-    let mark =
+    let marker =
         CREATE_ONLY.into_iter().find(|(key, wanted)| has("annotations", key, wanted) || has("labels", key, wanted));
-    mark.map(|(key, value)| format!("{key}: {value}"))
+    marker.map(|(key, value)| format!("{key}: {value}"))
 }
 
 /// Reports whether the annotations of a live object keep it from being written.
 pub(crate) fn is_held(live: &Value) -> bool {
-    is_paused(live) || create_only_mark(live).is_some()
+    is_paused(live) || create_only_marker(live).is_some()
 }
 
 fn is_aggregated(manifest: &Value) -> bool {
@@ -138,7 +138,7 @@ fn is_aggregated(manifest: &Value) -> bool {
 
 /// Removes the values that only hold the place for a controller: empty rules of an aggregated ClusterRole, and a `caBundle`
 /// without a certificate. Applying them would conflict with that controller, and a CRD with such a bundle is not served.
-pub(crate) fn without_placeholders(head: &Head, manifest: Bytes) -> Bytes {
+pub(crate) fn without_placeholders(head: &ManifestHead, manifest: Bytes) -> Bytes {
     let sign = match head.group() {
         "rbac.authorization.k8s.io" => "aggregationRule",
         "admissionregistration.k8s.io" | "apiextensions.k8s.io" | "apiregistration.k8s.io" => "caBundle",
@@ -147,13 +147,15 @@ pub(crate) fn without_placeholders(head: &Head, manifest: Bytes) -> Bytes {
     let text = str::from_utf8(&manifest).ok().filter(|text| text.contains(sign));
     let Some(mut object) = text.and_then(|text| serde_json::from_str::<Value>(text).ok()) else { return manifest };
     let webhooks = object["webhooks"].as_array().map_or(0, Vec::len);
-    let holders = (0..webhooks).map(|ix| format!("/webhooks/{ix}/clientConfig"));
-    let holders = holders.chain(["/spec/conversion/webhook/clientConfig", "/spec"].map(String::from));
-    let places = holders.map(|holder| (holder, "caBundle"));
+    let parents = (0..webhooks).map(|ix| format!("/webhooks/{ix}/clientConfig"));
+    let parents = parents.chain(["/spec/conversion/webhook/clientConfig", "/spec"].map(String::from));
+    let places = parents.map(|holder| (holder, "caBundle"));
     let mut has_changed = false;
     for (holder, key) in places.chain(is_aggregated(&object).then(|| (String::new(), "rules"))) {
         let is_placeholder = |value: &Value| {
-            value.is_null() || value.as_array().is_some_and(Vec::is_empty) || NO_BUNDLE.iter().any(|it| value == it)
+            value.is_null()
+                || value.as_array().is_some_and(Vec::is_empty)
+                || NO_BUNDLE.iter().any(|placeholder| value == placeholder)
         };
         if let Some(Value::Object(holder)) = object.pointer_mut(&holder)
             && holder.get(key).is_some_and(is_placeholder)
@@ -171,7 +173,9 @@ pub(crate) fn allocated(service: &Value) -> Vec<Value> {
     let listed = |key: &str| spec[key].as_array().into_iter().flatten();
     let all = listed("ports").map(|port| &port["nodePort"]).chain(listed("clusterIPs"));
     let all = all.chain([&spec["clusterIP"], &spec["healthCheckNodePort"]]);
-    all.filter(|it| !it.is_null() && **it != 0 && **it != "" && **it != "None").cloned().collect()
+    all.filter(|allocation| !allocation.is_null() && **allocation != 0 && **allocation != "" && **allocation != "None")
+        .cloned()
+        .collect()
 }
 
 /// Removes these node ports and addresses from a Service, so that the API server chooses others.
@@ -196,7 +200,7 @@ pub(crate) fn scale_target(autoscaler: &Value) -> Option<(&str, &str)> {
 }
 
 /// Reports whether objects of this kind are autoscalers.
-pub(crate) fn is_autoscaler(head: &Head) -> bool {
+pub(crate) fn is_autoscaler(head: &ManifestHead) -> bool {
     matches!(
         (head.group(), head.kind.as_str()),
         ("autoscaling", "HorizontalPodAutoscaler") | ("keda.sh", "ScaledObject")
@@ -232,7 +236,7 @@ pub(crate) fn content(object: &Value) -> u64 {
     let mut hasher = DefaultHasher::new();
     add(object, &["apiVersion", "kind", "metadata", "status"], &mut hasher);
     add(&object["metadata"], &["annotations", "generation", managed_fields::KEY, "resourceVersion"], &mut hasher);
-    add(&object["metadata"]["annotations"], &MARKS, &mut hasher);
+    add(&object["metadata"]["annotations"], &OWNERSHIP_ANNOTATIONS, &mut hasher);
     hasher.finish()
 }
 

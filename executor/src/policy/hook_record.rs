@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// What a cluster keeps of a deployment's hooks. This is a stored format, so fields may only be added.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Record {
+pub(crate) struct HookRecord {
     /// Whether the deployment has ever succeeded there, or was there before its hooks were recorded.
     pub(crate) installed: bool,
     /// Whether the last run has not succeeded, or has not ended.
@@ -16,11 +16,11 @@ pub(crate) struct Record {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) objects: String,
     /// Its hooks for runs that have no manifests: those for rollback, deletion and tests.
-    pub(crate) hooks: Vec<Recorded>,
+    pub(crate) hooks: Vec<HookRecordEntry>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Recorded {
+pub(crate) struct HookRecordEntry {
     pub(crate) id: String,
     /// The object as JSON.
     pub(crate) manifest: String,

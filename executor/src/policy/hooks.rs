@@ -9,7 +9,7 @@ use switchyard_proto::{
     v1::{self, DeploymentState},
 };
 
-pub(crate) use super::hook_record::{Record, Recorded};
+pub(crate) use super::hook_record::{HookRecord, HookRecordEntry};
 use super::{
     deletion::Live,
     ownership::{Instance, Owner, helm, owner, tracking::Tracking},
@@ -18,7 +18,7 @@ use crate::plan::{Plan, kind::group, target::ClusterIx};
 
 /// What a run is to a cluster. The numbers are stored in checkpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
-pub(crate) enum Occasion {
+pub(crate) enum HookTrigger {
     Install = 0,
     /// An install after one that has left objects.
     RepeatedInstall = 1,
@@ -30,7 +30,7 @@ pub(crate) enum Occasion {
 
 /// Why the hooks of the occasion run, or do not. The numbers are stored in checkpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
-pub(crate) enum Cause {
+pub(crate) enum HookCause {
     Asked = 0,
     NotInstalled = 1,
     Unfinished = 2,
@@ -45,19 +45,19 @@ pub(crate) enum Cause {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Decision {
-    pub(crate) occasion: Occasion,
-    pub(crate) cause: Cause,
+pub(crate) struct HookDecision {
+    pub(crate) trigger: HookTrigger,
+    pub(crate) cause: HookCause,
 }
 
 /// What the decision depends on, but for changes of objects.
 #[derive(Clone, Copy)]
-pub(crate) struct Facts<'a> {
+pub(crate) struct HookDecisionFacts<'a> {
     pub(crate) operation: v1::Operation,
     pub(crate) hooks: v1::Hooks,
     pub(crate) is_rollback: bool,
     /// `None` if there is none, or it may not be read.
-    pub(crate) record: Option<&'a Record>,
+    pub(crate) record: Option<&'a HookRecord>,
     /// Whether objects show that the deployment is there.
     pub(crate) is_there: bool,
     /// What a chart was rendered as; `None` if the caller has not decided.
@@ -66,85 +66,90 @@ pub(crate) struct Facts<'a> {
     pub(crate) digest: Option<&'a str>,
 }
 
-/// Returns the decision. With [`Cause::NothingChanges`], it holds only if no object changes either.
+/// Returns the decision. With [`HookCause::NothingChanges`], it holds only if no object changes either.
 pub(crate) fn decide(
-    Facts { operation, hooks, is_rollback, record, is_there, is_install, digest }: Facts<'_>,
-) -> Decision {
+    HookDecisionFacts { operation, hooks, is_rollback, record, is_there, is_install, digest }: HookDecisionFacts<'_>,
+) -> HookDecision {
     let is_installed = match (record.map(|record| record.installed), is_install) {
         // Another run may have installed it since the chart was rendered, and install hooks must not run on a working application.
         (Some(true), _) => Some(true),
         (recorded, is_install) => is_install.map(|is_install| !is_install).or(recorded),
     };
-    let occasion = match (operation, is_installed, is_there) {
-        (v1::Operation::Undeploy, ..) => Occasion::Delete,
-        (v1::Operation::Test, ..) => Occasion::Test,
-        (_, Some(false), true) => Occasion::RepeatedInstall,
-        (_, Some(false) | None, false) => Occasion::Install,
-        _ if is_rollback => Occasion::Rollback,
-        _ => Occasion::Upgrade,
+    let trigger = match (operation, is_installed, is_there) {
+        (v1::Operation::Undeploy, ..) => HookTrigger::Delete,
+        (v1::Operation::Test, ..) => HookTrigger::Test,
+        (_, Some(false), true) => HookTrigger::RepeatedInstall,
+        (_, Some(false) | None, false) => HookTrigger::Install,
+        _ if is_rollback => HookTrigger::Rollback,
+        _ => HookTrigger::Upgrade,
     };
-    let cause = match occasion {
-        _ if hooks == v1::Hooks::Never => Cause::TurnedOff,
-        Occasion::Install | Occasion::RepeatedInstall => Cause::NotInstalled,
-        Occasion::Delete if record.is_none() && !is_there => Cause::NotDeployed,
-        Occasion::Delete | Occasion::Test => Cause::Asked,
-        _ if hooks == v1::Hooks::Always => Cause::Asked,
-        _ if record.is_some_and(|record| record.unfinished) => Cause::Unfinished,
-        _ if digest.is_some_and(|digest| record.is_none_or(|record| record.digest != digest)) => Cause::HookChanged,
-        _ => Cause::NothingChanges,
+    let cause = match trigger {
+        _ if hooks == v1::Hooks::Never => HookCause::TurnedOff,
+        HookTrigger::Install | HookTrigger::RepeatedInstall => HookCause::NotInstalled,
+        HookTrigger::Delete if record.is_none() && !is_there => HookCause::NotDeployed,
+        HookTrigger::Delete | HookTrigger::Test => HookCause::Asked,
+        _ if hooks == v1::Hooks::Always => HookCause::Asked,
+        _ if record.is_some_and(|record| record.unfinished) => HookCause::Unfinished,
+        _ if digest.is_some_and(|digest| record.is_none_or(|record| record.digest != digest)) => HookCause::HookChanged,
+        _ => HookCause::NothingChanges,
     };
-    Decision { occasion, cause }
+    HookDecision { trigger, cause }
 }
 
-impl Decision {
+impl HookDecision {
     pub(crate) fn runs(self) -> bool {
-        !matches!(self.cause, Cause::NothingChanges | Cause::Repair | Cause::NotDeployed | Cause::TurnedOff)
+        !matches!(
+            self.cause,
+            HookCause::NothingChanges | HookCause::Repair | HookCause::NotDeployed | HookCause::TurnedOff
+        )
     }
 
     pub(crate) fn installs(self) -> bool {
-        matches!(self.occasion, Occasion::Install | Occasion::RepeatedInstall)
+        matches!(self.trigger, HookTrigger::Install | HookTrigger::RepeatedInstall)
     }
 
     /// Returns the one of a hook's events that the run is.
     pub(crate) fn event(self, of_hook: &[Event]) -> Option<Event> {
-        let events: &[Event] = match self.occasion {
-            Occasion::Install | Occasion::RepeatedInstall => &[Event::PreInstall, Event::Sync, Event::PostInstall],
-            Occasion::Upgrade => &[Event::PreUpgrade, Event::Sync, Event::PostUpgrade],
-            Occasion::Rollback => &[Event::PreRollback, Event::PostRollback],
-            Occasion::Delete => &[Event::PreDelete, Event::PostDelete],
-            Occasion::Test => &[Event::Test],
+        let events: &[Event] = match self.trigger {
+            HookTrigger::Install | HookTrigger::RepeatedInstall => {
+                &[Event::PreInstall, Event::Sync, Event::PostInstall]
+            }
+            HookTrigger::Upgrade => &[Event::PreUpgrade, Event::Sync, Event::PostUpgrade],
+            HookTrigger::Rollback => &[Event::PreRollback, Event::PostRollback],
+            HookTrigger::Delete => &[Event::PreDelete, Event::PostDelete],
+            HookTrigger::Test => &[Event::Test],
         };
         of_hook.iter().copied().find(|event| events.contains(event))
     }
 
     /// Returns why a hook with these events runs, or does not.
     pub(crate) fn because(self, of_hook: &[Event]) -> &'static str {
-        match (self.event(of_hook), self.occasion, self.cause) {
-            (None, Occasion::Install | Occasion::RepeatedInstall, _) => "it is not for an install",
-            (None, Occasion::Rollback, _) => "it is not for a rollback",
+        match (self.event(of_hook), self.trigger, self.cause) {
+            (None, HookTrigger::Install | HookTrigger::RepeatedInstall, _) => "it is not for an install",
+            (None, HookTrigger::Rollback, _) => "it is not for a rollback",
             (None, ..) => "it is not for an upgrade",
-            (_, Occasion::Delete, Cause::Asked) => "the deployment is removed",
-            (_, _, Cause::Asked) => "the run asks for it",
-            (_, _, Cause::NotInstalled) => "the deployment has never succeeded there",
-            (_, _, Cause::Unfinished) => "the last run did not succeed",
-            (_, _, Cause::HookChanged) => "a hook is new or has changed",
-            (_, _, Cause::HookMissing) => "the object of a hook is missing",
-            (_, _, Cause::ObjectChanges) => "an object changes",
-            (_, _, Cause::NothingChanges) => "nothing changes",
-            (_, _, Cause::Repair) => "objects only go back to what was last deployed",
-            (_, _, Cause::NotDeployed) => "nothing is deployed there",
-            (_, _, Cause::TurnedOff) => "hooks are turned off",
+            (_, HookTrigger::Delete, HookCause::Asked) => "the deployment is removed",
+            (_, _, HookCause::Asked) => "the run asks for it",
+            (_, _, HookCause::NotInstalled) => "the deployment has never succeeded there",
+            (_, _, HookCause::Unfinished) => "the last run did not succeed",
+            (_, _, HookCause::HookChanged) => "a hook is new or has changed",
+            (_, _, HookCause::HookMissing) => "the object of a hook is missing",
+            (_, _, HookCause::ObjectChanges) => "an object changes",
+            (_, _, HookCause::NothingChanges) => "nothing changes",
+            (_, _, HookCause::Repair) => "objects only go back to what was last deployed",
+            (_, _, HookCause::NotDeployed) => "nothing is deployed there",
+            (_, _, HookCause::TurnedOff) => "hooks are turned off",
         }
     }
 }
 
-impl Record {
+impl HookRecord {
     /// Returns the record of a plan that has succeeded on a cluster.
     pub(crate) fn of(plan: &Plan, at: ClusterIx) -> Self {
         let mut digest = Sha256::new();
         let mut hooks = Vec::new();
-        let upgrade = Decision { occasion: Occasion::Upgrade, cause: Cause::Asked };
-        let rollback = Decision { occasion: Occasion::Rollback, ..upgrade };
+        let upgrade = HookDecision { trigger: HookTrigger::Upgrade, cause: HookCause::Asked };
+        let rollback = HookDecision { trigger: HookTrigger::Rollback, ..upgrade };
         let mut runs_on_change = false;
         for (step, hook) in plan.hooks_on(at) {
             runs_on_change |= upgrade.event(&hook.events).or(rollback.event(&hook.events)).is_some();
@@ -157,7 +162,7 @@ impl Record {
             // A hook may have several steps, and one of them has its first event.
             if hook.events[0] == hook.spec.events[0] && hook.spec.events.iter().any(is_for_later) {
                 let manifest = String::from_utf8_lossy(&hook.object.manifest).into_owned();
-                hooks.push(Recorded { id: plan.steps[step].id.clone(), manifest });
+                hooks.push(HookRecordEntry { id: plan.steps[step].id.clone(), manifest });
             }
         }
         let objects = if runs_on_change { digest_of_objects(plan, at) } else { String::new() };
@@ -171,7 +176,7 @@ impl Record {
 
     /// Returns the record of a run that has not succeeded so far. `planned` is what its success would record. The hooks stay those of
     /// the last version that has worked, if there is one.
-    pub(crate) fn unfinished(before: Option<&Self>, planned: &Self, decision: Decision) -> Self {
+    pub(crate) fn unfinished(before: Option<&Self>, planned: &Self, decision: HookDecision) -> Self {
         let installed = !decision.installs();
         Self { installed, unfinished: true, ..before.filter(|_| installed).unwrap_or(planned).clone() }
     }
@@ -180,12 +185,14 @@ impl Record {
     pub(crate) fn after(
         before: Option<&Self>,
         planned: &Self,
-        decision: Decision,
+        decision: HookDecision,
         state: DeploymentState,
     ) -> Option<Self> {
         match state {
             DeploymentState::Deployed => Some(planned.clone()),
-            DeploymentState::Untouched | DeploymentState::RolledBack if decision.occasion == Occasion::Install => None,
+            DeploymentState::Untouched | DeploymentState::RolledBack if decision.trigger == HookTrigger::Install => {
+                None
+            }
             _ => Some(Self::unfinished(before, planned, decision)),
         }
     }
@@ -242,13 +249,13 @@ mod tests {
                 DeploymentState::Untouched,
             ]))), 1..8),
         ) {
-            let mut record = None::<Record>;
+            let mut record = None::<HookRecord>;
             let mut is_there = is_adopted;
             let mut is_installed = is_adopted;
             let mut last_success = None;
             for (version, end) in runs {
-                let planned = Record { installed: true, digest: version.to_string(), ..Record::default() };
-                let decision = decide(Facts {
+                let planned = HookRecord { installed: true, digest: version.to_string(), ..HookRecord::default() };
+                let decision = decide(HookDecisionFacts {
                     operation: v1::Operation::Deploy,
                     hooks: v1::Hooks::Unspecified,
                     is_rollback: false,
@@ -260,8 +267,8 @@ mod tests {
                 prop_assert_eq!(decision.installs(), !is_installed);
                 prop_assert_eq!(decision.runs(), last_success != Some(version));
                 record = match end {
-                    Some(state) => Record::after(record.as_ref(), &planned, decision, state),
-                    None => Some(Record::unfinished(record.as_ref(), &planned, decision)),
+                    Some(state) => HookRecord::after(record.as_ref(), &planned, decision, state),
+                    None => Some(HookRecord::unfinished(record.as_ref(), &planned, decision)),
                 };
                 is_there |= !matches!(end, Some(DeploymentState::RolledBack | DeploymentState::Untouched));
                 last_success = (end == Some(DeploymentState::Deployed)).then_some(version);

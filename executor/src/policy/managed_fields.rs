@@ -1,7 +1,7 @@
 //! Reads and writes `metadata.managedFields`, the API server's record of which field manager owns which fields of an object
 //! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>). No other module knows its format.
 //!
-//! An [`Entry`] borrows from its object, because entries are read for every object that a run finds unchanged. [`Entries`] is a
+//! An [`ManagedFieldsEntry`] borrows from its object, because entries are read for every object that a run finds unchanged. [`Entries`] is a
 //! copy to edit. The [`Fields`] of an entry are a tree: [`member`] has the names of its nodes, [`path`] follows them into an
 //! object, and [`set`] combines trees.
 
@@ -31,7 +31,7 @@ pub(crate) type Fields = Map<String, Value>;
 
 /// What one manager owns through one operation.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) struct Entry<'a> {
+pub(crate) struct ManagedFieldsEntry<'a> {
     header: ManagedFields<&'a str>,
     json: &'a Value,
 }
@@ -39,12 +39,12 @@ pub(crate) struct Entry<'a> {
 /// A copy of entries, from which the new managed fields of an object are made.
 pub(crate) struct Entries(Vec<Value>);
 
-pub(crate) fn entries(object: &Value) -> impl Iterator<Item = Entry<'_>> {
-    object["metadata"][KEY].as_array().into_iter().flatten().map(Entry::new)
+pub(crate) fn entries(object: &Value) -> impl Iterator<Item = ManagedFieldsEntry<'_>> {
+    object["metadata"][KEY].as_array().into_iter().flatten().map(ManagedFieldsEntry::new)
 }
 
 /// Returns the entry of the manager's server-side apply.
-pub(crate) fn applied_by<'a>(object: &'a Value, manager: &str) -> Option<Entry<'a>> {
+pub(crate) fn applied_by<'a>(object: &'a Value, manager: &str) -> Option<ManagedFieldsEntry<'a>> {
     entries(object).find(|entry| entry.is_applied_by(manager))
 }
 
@@ -101,7 +101,7 @@ impl<S: Deref<Target = str>> ManagedFields<S> {
     }
 }
 
-impl<'a> Entry<'a> {
+impl<'a> ManagedFieldsEntry<'a> {
     fn new(json: &'a Value) -> Self {
         let [manager, operation, subresource, time] =
             ["manager", "operation", "subresource", "time"].map(|key| json[key].as_str().unwrap_or_default());
@@ -137,7 +137,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-impl<'a> Deref for Entry<'a> {
+impl<'a> Deref for ManagedFieldsEntry<'a> {
     type Target = ManagedFields<&'a str>;
 
     fn deref(&self) -> &Self::Target {
@@ -147,12 +147,18 @@ impl<'a> Deref for Entry<'a> {
 
 impl Entries {
     /// Copies those entries of an object that are to be kept.
-    pub(crate) fn of(object: &Value, keep: impl Fn(Entry<'_>) -> bool) -> Self {
+    pub(crate) fn of(object: &Value, keep: impl Fn(ManagedFieldsEntry<'_>) -> bool) -> Self {
         Self(entries(object).filter(|entry| keep(*entry)).map(|entry| entry.json.clone()).collect())
     }
 
     /// Adds the entry of the manager's apply with these fields. The rest of it comes from `like`, or is new for `object`.
-    pub(crate) fn add_apply(&mut self, manager: &str, fields: Fields, like: Option<Entry<'_>>, object: &Value) {
+    pub(crate) fn add_apply(
+        &mut self,
+        manager: &str,
+        fields: Fields,
+        like: Option<ManagedFieldsEntry<'_>>,
+        object: &Value,
+    ) {
         let new = || json!({"manager": manager, "operation": APPLY, "apiVersion": object["apiVersion"], "fieldsType": FORMAT});
         let mut entry = like.map_or_else(new, |like| like.json.clone());
         entry["manager"] = manager.into();
@@ -162,9 +168,9 @@ impl Entries {
     }
 
     /// Gives the manager's apply the fields that it had `then`; without that, removes it.
-    pub(crate) fn restore_apply(&mut self, manager: &str, then: Option<Entry<'_>>) {
-        let is_its = |entry: &Value| Entry::new(entry).is_applied_by(manager);
-        let Some(Entry { json: then, .. }) = then else { return self.0.retain(|entry| !is_its(entry)) };
+    pub(crate) fn restore_apply(&mut self, manager: &str, then: Option<ManagedFieldsEntry<'_>>) {
+        let is_its = |entry: &Value| ManagedFieldsEntry::new(entry).is_applied_by(manager);
+        let Some(ManagedFieldsEntry { json: then, .. }) = then else { return self.0.retain(|entry| !is_its(entry)) };
         match self.0.iter_mut().find(|entry| is_its(entry)) {
             Some(now) => {
                 now[FIELDS] = then[FIELDS].clone();
@@ -176,7 +182,7 @@ impl Entries {
 
     /// Adds fields to the entry that the API server takes for the same as `owner`, which is created if there is none. Returns
     /// `None` if that entry has an unknown format.
-    pub(crate) fn give(&mut self, owner: Entry<'_>, fields: Fields) -> Option<()> {
+    pub(crate) fn give(&mut self, owner: ManagedFieldsEntry<'_>, fields: Fields) -> Option<()> {
         let keys = ["manager", "operation", "apiVersion", "subresource"];
         match self.0.iter_mut().find(|entry| keys.iter().all(|key| entry.get(key) == owner.json.get(key))) {
             Some(entry) => set::unite(entry[FIELDS].as_object_mut()?, &fields),
@@ -231,7 +237,7 @@ mod tests {
             {"manager": "a", "operation": "Apply", "time": "4"},
         ]));
         assert_eq!(
-            ["a", "b", "c"].map(|it| applied_by(&object, it).map(|entry| entry.time)),
+            ["a", "b", "c"].map(|manager| applied_by(&object, manager).map(|entry| entry.time)),
             [Some("4"), Some("3"), None]
         );
     }

@@ -15,7 +15,7 @@ use crate::{
     plan::Plan,
     policy::{
         proof::{APPLIED, DEPENDS_ON, DESIGN_LABEL, DESIGN_VERSION, TRACKING},
-        responses::failure::Cause,
+        responses::failure::FailureCause,
     },
     wire::Metadata,
 };
@@ -25,7 +25,7 @@ const MANAGER: &str = "switchyard/";
 /// Longest field manager that an API server takes, in bytes.
 const LONGEST_MANAGER: usize = 128;
 /// Annotations that mark an object (D11) or record what its design applied (L4, L6).
-pub(crate) const MARKS: [&str; 5] = [DESIGN_VERSION, COMPONENT_ID, APPLIED, DEPENDS_ON, TRACKING];
+pub(crate) const OWNERSHIP_ANNOTATIONS: [&str; 5] = [DESIGN_VERSION, COMPONENT_ID, APPLIED, DEPENDS_ON, TRACKING];
 /// Annotation with the id of an object's component.
 pub(crate) const COMPONENT_ID: &str = "component.meshery.io/id";
 /// The one field manager of all designs in format version 1.
@@ -78,8 +78,11 @@ impl Instance {
     pub(crate) fn has_applied(&self, metadata: &Metadata) -> bool {
         let former = self.former_id.as_deref().map(manager);
         let mut appliers = metadata.managed_fields.iter().filter(|entry| entry.is_apply());
-        appliers
-            .any(|it| it.manager == self.manager || it.manager == FIRST_MANAGER || Some(&it.manager) == former.as_ref())
+        appliers.any(|applier| {
+            applier.manager == self.manager
+                || applier.manager == FIRST_MANAGER
+                || Some(&applier.manager) == former.as_ref()
+        })
     }
 }
 
@@ -127,24 +130,24 @@ pub(crate) fn manager(design_id: &str) -> String {
 
 /// A conflict over fields (HTTP 409 with causes `FieldManagerConflict`).
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Conflict<'a> {
+pub(crate) struct FieldConflict<'a> {
     /// IDs of the designs that own conflicting fields, from their field managers.
     pub(crate) designs: Vec<&'a str>,
     /// Whether a manager that is no design owns a conflicting field.
     pub(crate) others: bool,
     /// Whether the mark is among the conflicting fields, so that the object is, or may be, of another design.
-    pub(crate) over_the_mark: bool,
+    pub(crate) over_ownership_label: bool,
 }
 
-impl<'a> Conflict<'a> {
+impl<'a> FieldConflict<'a> {
     /// Reads the causes of a refusal. Returns `None` if it is not a conflict over fields.
-    pub(crate) fn of(causes: &'a [Cause]) -> Option<Self> {
+    pub(crate) fn of(causes: &'a [FailureCause]) -> Option<Self> {
         let mut conflict = Self::default();
         let mut any = false;
         for cause in causes.iter().filter(|cause| cause.reason == "FieldManagerConflict") {
             any = true;
-            if is_a_mark(&cause.field) {
-                conflict.over_the_mark |= cause.field.ends_with(DESIGN_LABEL);
+            if is_ownership_metadata(&cause.field) {
+                conflict.over_ownership_label |= cause.field.ends_with(DESIGN_LABEL);
                 // Marks are not counted in `others`: the value of the mark identifies the owner.
                 conflict.designs.extend(design_of(&cause.message));
                 continue;
@@ -166,19 +169,21 @@ fn design_of(message: &str) -> Option<&str> {
 }
 
 /// Reports whether the field of a conflict is the ownership label or one of our annotations.
-pub(crate) fn is_a_mark(field: &str) -> bool {
+pub(crate) fn is_ownership_metadata(field: &str) -> bool {
     let of = |map: &str, key: &str| field.strip_prefix(map).is_some_and(|rest| rest == key);
     let is_of_a_user = field.strip_prefix(".metadata.annotations.").is_some_and(|key| key.starts_with(tracking::USERS));
-    is_of_a_user || of(".metadata.labels.", DESIGN_LABEL) || MARKS.iter().any(|mark| of(".metadata.annotations.", mark))
+    is_of_a_user
+        || of(".metadata.labels.", DESIGN_LABEL)
+        || OWNERSHIP_ANNOTATIONS.iter().any(|annotation| of(".metadata.annotations.", annotation))
 }
 
 /// Removes the marks from an object. They differ between designs even if everything else is equal.
-pub(crate) fn without_marks(mut object: Value) -> Value {
+pub(crate) fn without_ownership_metadata(mut object: Value) -> Value {
     let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) else { return object };
-    for (map, marks) in [("labels", [DESIGN_LABEL].as_slice()), ("annotations", MARKS.as_slice())] {
+    for (map, keys) in [("labels", [DESIGN_LABEL].as_slice()), ("annotations", OWNERSHIP_ANNOTATIONS.as_slice())] {
         let Some(Value::Object(entries)) = metadata.get_mut(map) else { continue };
-        marks.iter().for_each(|mark| {
-            entries.remove(*mark);
+        keys.iter().for_each(|key| {
+            entries.remove(*key);
         });
         if entries.is_empty() {
             metadata.remove(map);
@@ -193,8 +198,8 @@ mod tests {
 
     use super::*;
 
-    fn cause(field: &str, message: &str) -> Cause {
-        Cause { field: field.into(), reason: "FieldManagerConflict".into(), message: message.into() }
+    fn cause(field: &str, message: &str) -> FailureCause {
+        FailureCause { field: field.into(), reason: "FieldManagerConflict".into(), message: message.into() }
     }
 
     #[test]
@@ -214,24 +219,24 @@ mod tests {
             cause(".metadata.labels.design.meshery.io/id", r#"conflict with "switchyard/b""#),
             cause(".metadata.annotations.component.meshery.io/id", r#"conflict with "switchyard/b""#),
         ];
-        let wanted = Conflict { designs: vec!["b"], others: false, over_the_mark: true };
-        assert_eq!(Conflict::of(&causes), Some(wanted));
+        let wanted = FieldConflict { designs: vec!["b"], others: false, over_ownership_label: true };
+        assert_eq!(FieldConflict::of(&causes), Some(wanted));
         let causes = [
             cause(".spec.replicas", r#"conflict with "autoscaler" with subresource "scale" using apps/v1"#),
             cause(".data.key", r#"conflict with "switchyard/c" using v1"#),
         ];
-        let wanted = Conflict { designs: vec!["c"], others: true, over_the_mark: false };
-        assert_eq!(Conflict::of(&causes), Some(wanted));
+        let wanted = FieldConflict { designs: vec!["c"], others: true, over_ownership_label: false };
+        assert_eq!(FieldConflict::of(&causes), Some(wanted));
         // An adapter put the mark there.
         let causes = [cause(".metadata.labels.design.meshery.io/id", r#"conflict with "adapter" using v1"#)];
-        let wanted = Conflict { designs: vec![], others: false, over_the_mark: true };
-        assert_eq!(Conflict::of(&causes), Some(wanted));
-        let race = Cause { reason: "Other".into(), ..cause("", "") };
-        assert_eq!(Conflict::of(&[race]), None);
+        let wanted = FieldConflict { designs: vec![], others: false, over_ownership_label: true };
+        assert_eq!(FieldConflict::of(&causes), Some(wanted));
+        let race = FailureCause { reason: "Other".into(), ..cause("", "") };
+        assert_eq!(FieldConflict::of(&[race]), None);
     }
 
     #[test]
-    fn without_marks_two_designs_objects_are_equal() {
+    fn without_ownership_metadata_two_designs_objects_are_equal() {
         let object = |design: &str| {
             json!({"metadata": {
                 "name": "shop",
@@ -239,20 +244,23 @@ mod tests {
                 "annotations": {"design.meshery.io/version": design, "component.meshery.io/id": design},
             }})
         };
-        assert_eq!(without_marks(object("a")), without_marks(object("b")));
-        assert_eq!(without_marks(object("a")), json!({"metadata": {"name": "shop", "labels": {"team": "a"}}}));
+        assert_eq!(without_ownership_metadata(object("a")), without_ownership_metadata(object("b")));
+        assert_eq!(
+            without_ownership_metadata(object("a")),
+            json!({"metadata": {"name": "shop", "labels": {"team": "a"}}})
+        );
     }
 
     #[test]
-    fn the_mark_says_whose_an_object_is() {
-        let marked = |id: Option<&str>| Metadata {
+    fn the_ownership_label_says_whose_an_object_is() {
+        let labelled = |id: Option<&str>| Metadata {
             labels: id.map(|id| (DESIGN_LABEL.to_owned(), id.to_owned())).into_iter().collect(),
             ..Metadata::default()
         };
-        assert_eq!(owner(&marked(Some("a")), "a"), Owner::Ours);
-        assert_eq!(owner(&marked(Some("b")), "a"), Owner::Design("b"));
-        assert_eq!(owner(&marked(None), "a"), Owner::Nobody);
-        assert_eq!(owner(&marked(Some("")), ""), Owner::Nobody);
-        assert_eq!(owner(&marked(None), ""), Owner::Nobody);
+        assert_eq!(owner(&labelled(Some("a")), "a"), Owner::Ours);
+        assert_eq!(owner(&labelled(Some("b")), "a"), Owner::Design("b"));
+        assert_eq!(owner(&labelled(None), "a"), Owner::Nobody);
+        assert_eq!(owner(&labelled(Some("")), ""), Owner::Nobody);
+        assert_eq!(owner(&labelled(None), ""), Owner::Nobody);
     }
 }

@@ -91,7 +91,7 @@ pub enum Unproven {
 /// Returns the first reason found why this is not proven.
 pub fn prove(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
     let metadata = object.get("metadata").and_then(Value::as_object).ok_or(Unproven::Form)?;
-    if metadata.get("deletionTimestamp").is_some_and(|it| !it.is_null()) {
+    if metadata.get("deletionTimestamp").is_some_and(|timestamp| !timestamp.is_null()) {
         return Err(Unproven::BeingDeleted);
     }
     // This check comes first because it is the cheapest and most changed objects fail it.
@@ -107,7 +107,7 @@ pub(crate) fn prove_fields(wanted: &Wanted<'_>, object: &Value) -> Result<(), Un
     object["metadata"].as_object().ok_or(Unproven::Form)?;
     let fields = applied(object, wanted)?;
     let mut others = Vec::new();
-    let mut rules = stored::Rules::of(wanted.api_version);
+    let mut rules = stored::NormalizationRules::of(wanted.api_version);
     for entry in entries(object).filter(|entry| !entry.is_of_status()) {
         others.extend(entry.fields().filter(|theirs| !std::ptr::eq(*theirs, fields)));
         // In another version, the same field may have another path.

@@ -27,16 +27,16 @@ use switchyard_proto::references;
 use self::rules::Rule;
 pub(crate) use self::{
     builtin::{Idle, expires, has_ended, idleness, pod_counts},
-    fresh::{SinceWrite, Written, time_to_recover},
+    fresh::{AwaitedWrite, SinceWrite, time_to_recover},
     hints::Hints,
-    rules::Rules,
+    rules::HealthRules,
 };
 use crate::plan::kind::group;
 pub(crate) use crate::plan::relations::is_custom;
 
 /// State of readiness of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum ReadinessState {
     Ready,
     /// All that the status says is good, but nothing in it is about the object as a whole. The controller may have more to say.
     Partial,
@@ -52,14 +52,14 @@ pub(crate) enum State {
     Outdated,
 }
 
-impl State {
+impl ReadinessState {
     fn is_good(&self) -> bool {
         matches!(self, Self::Ready | Self::Partial)
     }
 }
 
 /// Judges the objects of one kind.
-pub(crate) struct Judge<'a> {
+pub(crate) struct ReadinessJudge<'a> {
     rule: Option<&'a Rule>,
     is_custom: bool,
     /// Whether the kind has a status subresource.
@@ -69,15 +69,15 @@ pub(crate) struct Judge<'a> {
     must_complete: bool,
 }
 
-impl<'a> Judge<'a> {
-    pub(crate) fn new(rules: &'a Rules, api_version: &str, kind: &str, has_status: bool) -> Self {
+impl<'a> ReadinessJudge<'a> {
+    pub(crate) fn new(rules: &'a HealthRules, api_version: &str, kind: &str, has_status: bool) -> Self {
         let rule = rules.find(api_version, kind);
         let is_custom = is_custom(api_version);
         Self { rule, is_custom, has_status, hints: Hints::NONE, must_complete: false }
     }
 
     /// Returns the judge for a hook. A Job or Pod is not done while it runs or is suspended.
-    pub(crate) fn of_hooks(rules: &'a Rules, api_version: &str, kind: &str) -> Self {
+    pub(crate) fn of_hooks(rules: &'a HealthRules, api_version: &str, kind: &str) -> Self {
         let is_custom = is_custom(api_version);
         let rule = if is_custom { rules.find(api_version, kind) } else { None };
         Self {
@@ -90,7 +90,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Reports whether an object of the kind, which is that of this judge, can cease to be ready. A Job that has completed cannot.
-    pub(crate) fn may_relapse(&self, api_version: &str, kind: &str) -> bool {
+    pub(crate) fn may_lose_readiness(&self, api_version: &str, kind: &str) -> bool {
         let group = group(api_version);
         let keeps_pods_running = references::is_workload(group, kind) && group != "batch";
         let has_backend = (group, kind) == ("apiregistration.k8s.io", "APIService");
@@ -124,18 +124,18 @@ impl<'a> Judge<'a> {
     }
 
     /// Judges an object as it is.
-    pub(crate) fn state(&self, object: &Value) -> State {
+    pub(crate) fn state(&self, object: &Value) -> ReadinessState {
         // Without a status subresource, writing the status raises the generation, so no status can name the current one.
         self.state_at(object, if self.has_status { status::generation(object) } else { 0 })
     }
 
     /// Judges an object by the parts of its status that are not about a generation before `generation`.
-    fn state_at(&self, object: &Value, generation: i64) -> State {
+    fn state_at(&self, object: &Value, generation: i64) -> ReadinessState {
         if self.is_configuration() {
-            return State::Ready;
+            return ReadinessState::Ready;
         }
         if object["metadata"]["deletionTimestamp"].is_string() && !has_ended(object) {
-            return State::Progressing("it is being deleted".into());
+            return ReadinessState::Progressing("it is being deleted".into());
         }
         if status::is_behind(&object["status"], generation) {
             return status::unobserved(generation);
@@ -146,12 +146,20 @@ impl<'a> Judge<'a> {
         };
         match (self.rule, general) {
             (Some(rule), general) => rule.judge(object, general),
-            (None, State::Ready) if self.must_complete && !has_ended(object) => match &object["status"]["phase"] {
-                phase if phase == "Succeeded" => State::Ready,
-                phase => State::Progressing(if phase.is_null() { "it is suspended" } else { "it is running" }.into()),
-            },
+            (None, ReadinessState::Ready) if self.must_complete && !has_ended(object) => {
+                match &object["status"]["phase"] {
+                    phase if phase == "Succeeded" => ReadinessState::Ready,
+                    phase => ReadinessState::Progressing(
+                        if phase.is_null() { "it is suspended" } else { "it is running" }.into(),
+                    ),
+                }
+            }
             // Nothing indicates that the kind has a controller that reports.
-            (None, State::Silent | State::Unclear(_)) if !self.has_status && !self.expects_status() => State::Ready,
+            (None, ReadinessState::Silent | ReadinessState::Unclear(_))
+                if !self.has_status && !self.expects_status() =>
+            {
+                ReadinessState::Ready
+            }
             (None, general) => general,
         }
     }

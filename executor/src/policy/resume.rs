@@ -22,7 +22,7 @@ use switchyard_proto::{
 pub(crate) use self::checkpoint::{Checkpoint, Recorder};
 use super::{deployment::Deployment, hook_record};
 use crate::plan::{
-    Mode, Plan, Work,
+    Plan, RunMode, Work,
     outcome::UnitOutcome,
     target::{ClusterIx, StepIx, Target},
 };
@@ -31,7 +31,7 @@ use crate::plan::{
 const REPORTED_AFTER: Duration = Duration::from_secs(6);
 
 /// A step on a target.
-pub(crate) type At = (StepIx, Target);
+pub(crate) type UnitKey = (StepIx, Target);
 
 /// The results of a unit, each with its cluster. That of an adapter has none, and is followed by those of its clusters.
 pub(crate) type Results = Vec<(Option<ClusterIx>, v1::TargetResult)>;
@@ -59,43 +59,43 @@ pub(crate) struct ResumeState {
     /// Steps that have begun, with the time since the start of the run.
     pub(crate) begun: HashMap<StepIx, Duration>,
     /// Units that have waited, with the time from the start of the run to their first attempt.
-    pub(crate) waiting: HashMap<At, Duration>,
+    pub(crate) waiting: HashMap<UnitKey, Duration>,
     /// The same for the waits for what a rollback has restored.
-    pub(crate) awaiting_restored: HashMap<At, Duration>,
+    pub(crate) awaiting_restored: HashMap<UnitKey, Duration>,
     /// Why the run has failed whatever it has done, and is only rolled back. The takeover sets this.
     pub(crate) given_up: Option<String>,
     /// Units with a result, in the order in which they ended.
-    pub(crate) units: Vec<Ended>,
+    pub(crate) units: Vec<FinishedUnit>,
     /// How many of them the first owner has recorded.
     pub(crate) of_first_owner: usize,
     /// The cancel, and the number of units that had ended before it.
     pub(crate) stopped: Option<(checkpoint::Stopped, usize)>,
     /// The first result of each step, with the time since the start of the run.
     pub(crate) steps: HashMap<StepIx, (v1::StepResult, Duration)>,
-    pub(crate) charts: BTreeMap<At, Vec<v1::PrerequisiteResult>>,
+    pub(crate) charts: BTreeMap<UnitKey, Vec<v1::PrerequisiteResult>>,
     /// Calls that an adapter may have acted on, in their order: one for each variant of a step. No list of calls is empty.
     pub(crate) calls: HashMap<StepIx, Vec<Vec<checkpoint::BeforeCall>>>,
-    pub(crate) formers: HashMap<At, checkpoint::Former>,
+    pub(crate) formers: HashMap<UnitKey, checkpoint::SnapshotCheckpoint>,
     /// Units that a rollback has to revert.
-    pub(crate) changed: HashSet<At>,
+    pub(crate) changed: HashSet<UnitKey>,
     /// The step that has caused the rollback, once that has begun.
     pub(crate) rolling_back: Option<StepIx>,
     /// Results of the steps whose rollback has ended.
     pub(crate) reverted: HashMap<StepIx, BTreeMap<Target, v1::TargetResult>>,
     pub(crate) facts: Vec<(ClusterIx, checkpoint::Fact)>,
-    pub(crate) listed: HashMap<ClusterIx, checkpoint::Listed>,
+    pub(crate) listed: HashMap<ClusterIx, checkpoint::InventoryCheckpoint>,
     pub(crate) left_overs: Vec<v1::LeftOver>,
     /// Left-overs that were about to be deleted.
     pub(crate) pruning: Vec<v1::LeftOver>,
     pub(crate) searched: Option<checkpoint::Searched>,
     /// Uids of the objects that the caller has observed; `None` for one that did not exist.
     pub(crate) expected: BTreeMap<(StepIx, ClusterIx), Option<String>>,
-    pub(crate) hooks: HashMap<ClusterIx, checkpoint::Hooks>,
+    pub(crate) hooks: HashMap<ClusterIx, checkpoint::HooksCheckpoint>,
     pub(crate) hooks_done: Vec<(ClusterIx, checkpoint::HookDone)>,
     /// Results of the hooks that are no steps.
     pub(crate) recorded_hooks: Vec<(ClusterIx, v1::TargetResult)>,
     /// The objects that were reported as no longer ready.
-    pub(crate) relapses: Vec<((StepIx, ClusterIx), v1::TargetResult)>,
+    pub(crate) readiness_losses: Vec<((StepIx, ClusterIx), v1::TargetResult)>,
     /// Whether a later run may roll this one back.
     pub(crate) is_of_rollout: bool,
     /// Why the run only rolls back the steps that it has [`inherited`].
@@ -104,18 +104,18 @@ pub(crate) struct ResumeState {
     pub(crate) keeps_claims: bool,
     /// The cluster's record of the deployment before these steps, and that of its hooks if they have read it.
     pub(crate) former_record: Option<Deployment>,
-    pub(crate) former_hooks: Option<Option<hook_record::Record>>,
+    pub(crate) former_hooks: Option<Option<hook_record::HookRecord>>,
     /// The step whose failure causes a rollback, if the plan asks for one. This and the following are found by the replay.
     pub(crate) failed: Option<StepIx>,
     /// Units without a result that may have been written.
-    pub(crate) in_doubt: HashSet<At>,
+    pub(crate) indeterminate: HashSet<UnitKey>,
     /// Those of them that were in flight. They end even if a failure stops the run, as they would have.
-    pub(crate) in_flight: Vec<At>,
+    pub(crate) in_flight: Vec<UnitKey>,
 }
 
 /// A unit with a result.
-pub(crate) struct Ended {
-    pub(crate) at: At,
+pub(crate) struct FinishedUnit {
+    pub(crate) at: UnitKey,
     pub(crate) outcome: UnitOutcome,
     pub(crate) results: Results,
     /// How many of the results are among the events.
@@ -124,10 +124,10 @@ pub(crate) struct Ended {
     sequence: u64,
 }
 
-impl Ended {
-    fn new(plan: &Plan, at: At, results: Results, sequence: u64) -> Self {
-        let is_late = |(_, it): &(_, v1::TargetResult)| {
-            !matches!(it.readiness(), v1::Readiness::Unspecified | v1::Readiness::Ready)
+impl FinishedUnit {
+    fn new(plan: &Plan, at: UnitKey, results: Results, sequence: u64) -> Self {
+        let is_late = |(_, result): &(_, v1::TargetResult)| {
+            !matches!(result.readiness(), v1::Readiness::Unspecified | v1::Readiness::Ready)
         };
         let mut unit = Self { at, outcome: UnitOutcome::Cancelled, results, sent: 0, sequence };
         unit.outcome = match unit.own().outcome() {
@@ -154,13 +154,13 @@ impl Ended {
 }
 
 /// Resolves the names and positions in a record.
-struct Names<'a> {
+struct NameResolver<'a> {
     plan: &'a Plan,
     steps: HashMap<&'a str, StepIx>,
     clusters: HashMap<&'a str, ClusterIx>,
 }
 
-impl<'a> Names<'a> {
+impl<'a> NameResolver<'a> {
     fn new(plan: &'a Plan) -> Self {
         let steps = plan.steps.iter_enumerated().map(|(ix, step)| (step.id.as_str(), ix)).collect();
         Self { plan, steps, clusters: plan.clusters.iter_enumerated().map(|(ix, name)| (name.as_str(), ix)).collect() }
@@ -171,19 +171,19 @@ impl<'a> Names<'a> {
     }
 
     fn step_at(&self, position: u32) -> Result<StepIx, Error> {
-        Some(StepIx(position)).filter(|it| self.plan.steps.get(*it).is_some()).ok_or(Error::NotInPlan("step"))
+        Some(StepIx(position)).filter(|step| self.plan.steps.get(*step).is_some()).ok_or(Error::NotInPlan("step"))
     }
 
     fn cluster_at(&self, position: u32) -> Result<ClusterIx, Error> {
         let cluster = u16::try_from(position).ok().map(ClusterIx);
-        cluster.filter(|it| self.plan.clusters.get(*it).is_some()).ok_or(Error::NotInPlan("cluster"))
+        cluster.filter(|cluster| self.plan.clusters.get(*cluster).is_some()).ok_or(Error::NotInPlan("cluster"))
     }
 
     /// Returns the cluster of a result; `None` for that of an adapter.
     fn cluster_of(&self, result: &v1::TargetResult) -> Result<Option<ClusterIx>, Error> {
         match &result.target {
             Some(target_result::Target::Cluster(name)) => {
-                self.clusters.get(name.as_str()).map(|it| Some(*it)).ok_or(Error::NotInPlan("cluster"))
+                self.clusters.get(name.as_str()).map(|cluster| Some(*cluster)).ok_or(Error::NotInPlan("cluster"))
             }
             _ => Ok(None),
         }
@@ -191,13 +191,13 @@ impl<'a> Names<'a> {
 
     fn target(&self, step: StepIx, cluster: Option<ClusterIx>) -> Result<Target, Error> {
         match (self.plan.steps[step].first(), cluster) {
-            (Work::Adapter(adapter), _) if self.plan.mode() == Mode::Execute => Ok(Target::Adapter(adapter.address)),
+            (Work::Adapter(adapter), _) if self.plan.mode() == RunMode::Execute => Ok(Target::Adapter(adapter.address)),
             (_, Some(cluster)) if self.plan.steps[step].clusters().contains(&cluster) => Ok(Target::Cluster(cluster)),
             _ => Err(Error::NotInPlan("target")),
         }
     }
 
-    fn waiting(&self, progress: &v1::StepProgress) -> Result<At, Error> {
+    fn waiting(&self, progress: &v1::StepProgress) -> Result<UnitKey, Error> {
         let cluster = match &progress.target {
             Some(step_progress::Target::Cluster(name)) => self.clusters.get(name.as_str()).copied(),
             _ => None,
@@ -206,9 +206,9 @@ impl<'a> Names<'a> {
         Ok((step, self.target(step, cluster)?))
     }
 
-    fn unit(&self, unit: &checkpoint::Unit) -> Result<At, Error> {
+    fn unit(&self, unit: &checkpoint::CheckpointUnit) -> Result<UnitKey, Error> {
         let step = self.step_at(unit.step)?;
-        Ok((step, self.target(step, unit.cluster.map(|it| self.cluster_at(it)).transpose()?)?))
+        Ok((step, self.target(step, unit.cluster.map(|position| self.cluster_at(position)).transpose()?)?))
     }
 }
 
@@ -219,7 +219,7 @@ impl ResumeState {
         events: &[Kept<v1::ExecuteResponse>],
         checkpoints: &[Bytes],
     ) -> Result<Self, Error> {
-        let names = Names::new(plan);
+        let names = NameResolver::new(plan);
         let mut earlier = Self { is_resumed: true, ..Self::default() };
         let mut called = BTreeMap::new();
         let mut inherited = Vec::new();
@@ -233,20 +233,20 @@ impl ResumeState {
         }
         // The sequence number at which the first owner's events end.
         let mut handed_over = u64::MAX;
-        let mut positions = HashMap::<At, usize>::new();
+        let mut positions = HashMap::<UnitKey, usize>::new();
         for event in inherited.iter().chain(events) {
             let v1::ExecuteResponse { sequence, time, event } = event.message().map_err(|_| Error::Event)?;
             let since = earlier.passed(time);
             match event {
                 Some(Event::RunResumed(_)) => handed_over = handed_over.min(sequence),
-                Some(Event::StepStarted(it)) => _ = earlier.begun.insert(names.step(&it.step_id)?, since),
+                Some(Event::StepStarted(started)) => _ = earlier.begun.insert(names.step(&started.step_id)?, since),
                 Some(Event::TargetResult(result)) => {
                     let step = names.step(&result.step_id)?;
                     let cluster = names.cluster_of(&result)?;
                     let at = (step, names.target(step, cluster)?);
                     let position = *positions.entry(at).or_insert_with(|| {
                         let results = called.remove(&at).unwrap_or_else(|| vec![(cluster, result)]);
-                        earlier.units.push(Ended::new(plan, at, results, sequence));
+                        earlier.units.push(FinishedUnit::new(plan, at, results, sequence));
                         earlier.units.len() - 1
                     });
                     earlier.units[position].sent += 1;
@@ -265,7 +265,7 @@ impl ResumeState {
                 Some(Event::StepResult(result)) => earlier.read_result(&names, result, since)?,
                 Some(Event::NoLongerReady(result)) => {
                     let unit = (names.step(&result.step_id)?, names.cluster_of(&result)?.ok_or(Error::Event)?);
-                    earlier.relapses.push((unit, result));
+                    earlier.readiness_losses.push((unit, result));
                 }
                 Some(Event::LeftOver(left_over)) => earlier.left_overs.push(left_over),
                 Some(Event::RecordedHook(result)) if result.outcome() != v1::Outcome::Unspecified => {
@@ -274,7 +274,7 @@ impl ResumeState {
                 _ => {}
             }
         }
-        earlier.units.extend(called.into_iter().map(|(at, results)| Ended::new(plan, at, results, u64::MAX)));
+        earlier.units.extend(called.into_iter().map(|(at, results)| FinishedUnit::new(plan, at, results, u64::MAX)));
         earlier.of_first_owner = earlier.units.partition_point(|unit| unit.sequence < handed_over);
         if let Some((stopped, position)) = &mut earlier.stopped {
             *position = earlier.units.partition_point(|unit| unit.sequence <= stopped.after);
@@ -283,10 +283,10 @@ impl ResumeState {
     }
 
     /// Takes every unit without a result as possibly written. A missing checkpoint rules nothing out if the store has lost commits.
-    pub(crate) fn doubt_the_rest(&mut self, plan: &Plan) {
+    pub(crate) fn mark_rest_indeterminate(&mut self, plan: &Plan) {
         let ended: HashSet<_> = self.units.iter().map(|unit| unit.at).collect();
         for (ix, step) in plan.steps.iter_enumerated().filter(|(ix, _)| !plan.dry_run && !self.steps.contains_key(ix)) {
-            self.in_doubt
+            self.indeterminate
                 .extend(plan.targets(step).into_iter().map(|target| (ix, target)).filter(|at| !ended.contains(at)));
         }
     }
@@ -303,7 +303,7 @@ impl ResumeState {
     }
 
     /// Returns the steps whose charts helm may have been working on, since no result of that is recorded.
-    pub(crate) fn with_charts_in_doubt<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = StepIx> {
+    pub(crate) fn with_indeterminate_charts<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = StepIx> {
         let steps = plan.steps.iter_enumerated().filter(move |(ix, step)| {
             let lacks_result = || plan.targets(step).iter().any(|target| !self.charts.contains_key(&(*ix, *target)));
             !plan.dry_run && plan.is_prepared(step) && !self.steps.contains_key(ix) && lacks_result()
@@ -325,9 +325,9 @@ impl ResumeState {
 
     fn read_checkpoint(
         &mut self,
-        names: &Names<'_>,
+        names: &NameResolver<'_>,
         checkpoint: Checkpoint,
-        called: &mut BTreeMap<At, Results>,
+        called: &mut BTreeMap<UnitKey, Results>,
         inherited: &mut Vec<Kept<v1::ExecuteResponse>>,
     ) -> Result<(), Error> {
         match checkpoint {
@@ -346,7 +346,7 @@ impl ResumeState {
                 let results = results.into_iter().map(|result| Ok((names.cluster_of(&result)?, result)));
                 let results = results.collect::<Result<Vec<_>, Error>>()?;
                 if !results.is_empty() {
-                    called.insert(names.unit(&checkpoint::Unit { step, cluster: None })?, results);
+                    called.insert(names.unit(&checkpoint::CheckpointUnit { step, cluster: None })?, results);
                 }
             }
             Checkpoint::Former(former) => _ = self.formers.entry(names.unit(&former.unit)?).or_insert(former),
@@ -373,14 +373,14 @@ impl ResumeState {
             }
             Checkpoint::KeepsClaims(()) => self.keeps_claims = true,
             Checkpoint::Searched(searched) => self.searched = Some(searched),
-            Checkpoint::Expected(checkpoint::Expected { step, cluster, uid }) => {
+            Checkpoint::Expected(checkpoint::ExpectationCheckpoint { step, cluster, uid }) => {
                 self.expected.insert((names.step_at(step)?, names.cluster_at(cluster)?), uid);
             }
         }
         Ok(())
     }
 
-    fn read_result(&mut self, names: &Names<'_>, result: v1::StepResult, since: Duration) -> Result<(), Error> {
+    fn read_result(&mut self, names: &NameResolver<'_>, result: v1::StepResult, since: Duration) -> Result<(), Error> {
         let step = names.step(&result.step_id)?;
         if result.rolled_back.is_empty() {
             self.steps.insert(step, (result, since));

@@ -5,11 +5,11 @@
 use switchyard_proto::v1::Existing;
 
 use super::ownership::Owner;
-use crate::plan::Head;
+use crate::plan::ManifestHead;
 
 /// What a write does with an existing object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Treatment<'a> {
+pub(crate) enum WriteTreatment<'a> {
     /// It is the design's own.
     Update,
     /// It has no ownership label, and becomes the design's.
@@ -26,7 +26,7 @@ pub(crate) enum Treatment<'a> {
 
 /// What is known of an apply that the API server refused with a conflict over fields.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Conflict<'a> {
+pub(crate) struct ApplyConflictFacts<'a> {
     /// The other design that the object belongs to.
     pub(crate) design: Option<&'a str>,
     /// Whether a manager that is no design owns one of the fields.
@@ -37,46 +37,46 @@ pub(crate) struct Conflict<'a> {
     pub(crate) may_force: bool,
 }
 
-/// What is done about a [`Conflict`].
+/// What is done about a [`ApplyConflictFacts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Resolution<'a> {
     /// The apply is repeated with force.
     Force,
     /// The step fails with the conflict.
     Fail,
-    /// As [`Treatment::Share`].
+    /// As [`WriteTreatment::Share`].
     Share(&'a str),
-    /// As [`Treatment::Refuse`].
+    /// As [`WriteTreatment::Refuse`].
     Refuse(&'a str),
 }
 
 /// Returns what a write does with an object of this owner.
-pub(crate) fn treatment<'a>(owner: Owner<'a>, existing: Existing, head: &Head) -> Treatment<'a> {
+pub(crate) fn treatment<'a>(owner: Owner<'a>, existing: Existing, head: &ManifestHead) -> WriteTreatment<'a> {
     match owner {
-        Owner::Ours => Treatment::Update,
-        Owner::Nobody if existing == Existing::RefuseUnmarked => Treatment::RefuseUnlabelled,
-        Owner::Nobody => Treatment::Adopt,
-        Owner::Design(other) if existing == Existing::TakeOver => Treatment::TakeOver(other),
-        Owner::Design(other) if may_share(existing, head) => Treatment::Share(other),
-        Owner::Design(other) => Treatment::Refuse(other),
+        Owner::Ours => WriteTreatment::Update,
+        Owner::Nobody if existing == Existing::RefuseUnmarked => WriteTreatment::RefuseUnlabelled,
+        Owner::Nobody => WriteTreatment::Adopt,
+        Owner::Design(other) if existing == Existing::TakeOver => WriteTreatment::TakeOver(other),
+        Owner::Design(other) if may_share(existing, head) => WriteTreatment::Share(other),
+        Owner::Design(other) => WriteTreatment::Refuse(other),
     }
 }
 
 /// Reports whether a matching object of another design is accepted. Namespaces and CRDs always are, because many designs
 /// contain the same ones.
-pub(crate) fn may_share(existing: Existing, head: &Head) -> bool {
-    head.is_namespace() || head.is_definition() || existing == Existing::Share
+pub(crate) fn may_share(existing: Existing, head: &ManifestHead) -> bool {
+    head.is_namespace() || head.is_crd() || existing == Existing::Share
 }
 
 /// Returns what is done about a conflict. Taking fields from other managers and taking an object from another design are
 /// separate permissions, and neither implies the other.
-pub(crate) fn resolve<'a>(conflict: Conflict<'a>, existing: Existing, head: &Head) -> Resolution<'a> {
-    let Conflict { design, with_others, only_annotations, may_force } = conflict;
+pub(crate) fn resolve<'a>(conflict: ApplyConflictFacts<'a>, existing: Existing, head: &ManifestHead) -> Resolution<'a> {
+    let ApplyConflictFacts { design, with_others, only_annotations, may_force } = conflict;
     let takes_only_from_designs = existing == Existing::TakeOver && !with_others;
     match treatment(design.map_or(Owner::Ours, Owner::Design), existing, head) {
-        Treatment::Share(other) => Resolution::Share(other),
-        Treatment::Refuse(other) => Resolution::Refuse(other),
-        Treatment::Update if only_annotations => Resolution::Force,
+        WriteTreatment::Share(other) => Resolution::Share(other),
+        WriteTreatment::Refuse(other) => Resolution::Refuse(other),
+        WriteTreatment::Update if only_annotations => Resolution::Force,
         _ if may_force || takes_only_from_designs => Resolution::Force,
         _ => Resolution::Fail,
     }
@@ -85,23 +85,23 @@ pub(crate) fn resolve<'a>(conflict: Conflict<'a>, existing: Existing, head: &Hea
 #[cfg(test)]
 mod tests {
     use super::{
-        Treatment::{Adopt, RefuseUnlabelled},
+        WriteTreatment::{Adopt, RefuseUnlabelled},
         *,
     };
 
     const EXISTING: [Existing; 5] =
         [Existing::Unspecified, Existing::Refuse, Existing::RefuseUnmarked, Existing::Share, Existing::TakeOver];
 
-    fn head(kind: &str) -> Head {
+    fn head(kind: &str) -> ManifestHead {
         serde_json::from_value(serde_json::json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}}))
             .unwrap()
     }
 
     /// Returns every conflict, under every option, for a Namespace and a ConfigMap, with its resolution.
-    fn all() -> impl Iterator<Item = (Conflict<'static>, Existing, &'static str, Resolution<'static>)> {
+    fn all() -> impl Iterator<Item = (ApplyConflictFacts<'static>, Existing, &'static str, Resolution<'static>)> {
         (0..32 * EXISTING.len()).map(|case: usize| {
             let bit = |n: usize| case >> n & 1 == 1;
-            let conflict = Conflict {
+            let conflict = ApplyConflictFacts {
                 design: bit(0).then_some("other"),
                 with_others: bit(1),
                 only_annotations: bit(2),

@@ -6,8 +6,8 @@ use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{self, OnStageFailure, RolloutClusterState as State, RolloutState, StageState};
 
 use super::{
-    state::{Cluster, Entry, Machine, Phase, Snapshot, only},
-    verdict::Stop,
+    state::{Machine, RolloutClusterEntry, RolloutLogEntry, RolloutPhase, Snapshot, only},
+    verdict::StageStop,
 };
 
 /// Number of clusters that a message names.
@@ -15,15 +15,15 @@ const NAMED: usize = 5;
 
 /// How far a rollout has got.
 #[derive(PartialEq, Eq)]
-struct Position {
-    phase: Phase,
+struct RolloutPosition {
+    phase: RolloutPhase,
     stage: usize,
     state_of_stage: StageState,
 }
 
 /// Whether a stage has clusters that work, or that wait for their turn.
 #[derive(PartialEq, Eq)]
-enum Progress {
+enum StageActivity {
     Busy,
     Finished,
 }
@@ -36,7 +36,7 @@ impl Machine {
         unplanned: &BTreeMap<String, String>,
         starts_paused: bool,
         now: SystemTime,
-    ) -> (Self, Vec<Entry>) {
+    ) -> (Self, Vec<RolloutLogEntry>) {
         let info = v1::RolloutInfo { started: Some(now.into()), ..info };
         let mut machine = Self::new(info, stages, unplanned, starts_paused);
         let entries = machine.advance(&Snapshot::default(), now);
@@ -44,7 +44,7 @@ impl Machine {
     }
 
     /// Returns the entries for all that has changed since `before`, and all that follows from it.
-    pub(super) fn advance(&mut self, before: &Snapshot, now: SystemTime) -> Vec<Entry> {
+    pub(super) fn advance(&mut self, before: &Snapshot, now: SystemTime) -> Vec<RolloutLogEntry> {
         // One result can end a stage and begin the next, so step until nothing moves.
         loop {
             let position = self.position();
@@ -60,18 +60,18 @@ impl Machine {
         self.entries(before, now.into())
     }
 
-    fn position(&self) -> Position {
+    fn position(&self) -> RolloutPosition {
         let stage = self.current();
-        Position { phase: self.head.phase(), stage, state_of_stage: self.stages[stage].state() }
+        RolloutPosition { phase: self.head.phase(), stage, state_of_stage: self.stages[stage].state() }
     }
 
     fn step(&mut self, now: SystemTime) {
         match self.head.phase() {
-            Phase::Checking => self.judge_dry_runs(),
-            Phase::Stages => self.step_in_stage(),
-            Phase::Pruning => self.prune(),
-            Phase::GoingBack => self.roll_back(),
-            Phase::Ended => {
+            RolloutPhase::Checking => self.judge_dry_runs(),
+            RolloutPhase::Stages => self.step_in_stage(),
+            RolloutPhase::Pruning => self.prune(),
+            RolloutPhase::GoingBack => self.roll_back(),
+            RolloutPhase::Ended => {
                 self.head.info.finished.get_or_insert(now.into());
             }
         }
@@ -81,13 +81,13 @@ impl Machine {
     fn state(&self) -> RolloutState {
         let awaits_approval = self.stages[self.current()].state() == StageState::AwaitingApproval;
         match self.head.phase() {
-            Phase::Ended => self.head.info.state(),
+            RolloutPhase::Ended => self.head.info.state(),
             _ if self.head.is_paused => RolloutState::Paused,
-            Phase::Checking => RolloutState::Checking,
-            Phase::Stages if awaits_approval => RolloutState::AwaitingApproval,
-            Phase::Stages => RolloutState::Running,
-            Phase::Pruning => RolloutState::Pruning,
-            Phase::GoingBack => RolloutState::RollingBack,
+            RolloutPhase::Checking => RolloutState::Checking,
+            RolloutPhase::Stages if awaits_approval => RolloutState::AwaitingApproval,
+            RolloutPhase::Stages => RolloutState::Running,
+            RolloutPhase::Pruning => RolloutState::Pruning,
+            RolloutPhase::GoingBack => RolloutState::RollingBack,
         }
     }
 
@@ -101,7 +101,7 @@ impl Machine {
             return;
         }
         for stage in self.all_stages() {
-            let stop = self.stop_of(stage, Cluster::counts_as_failed).map(|stop| stop.why);
+            let stop = self.stop_of(stage, RolloutClusterEntry::counts_as_failed).map(|stop| stop.why);
             if let Some(why) = self.refusal_of_checks(stage).or(stop) {
                 self.stages[stage].set_state(StageState::Failed);
                 self.end(RolloutState::Refused, format!("in the dry run, {why}; nothing was changed"));
@@ -112,7 +112,7 @@ impl Machine {
             self.complete();
             return;
         }
-        self.head.set_phase(Phase::Stages);
+        self.head.set_phase(RolloutPhase::Stages);
         if self.head.starts_paused {
             self.pause("the dry runs have ended, and nothing has been changed".into());
         }
@@ -120,9 +120,9 @@ impl Machine {
 
     fn step_in_stage(&mut self) {
         let stage = self.current();
-        if let Some(Stop { why, is_harm, .. }) = self.stop_of(stage, Cluster::counts_as_failed) {
+        if let Some(StageStop { why, is_regression, .. }) = self.stop_of(stage, RolloutClusterEntry::counts_as_failed) {
             self.stages[stage].set_state(StageState::Failed);
-            let on_failure = if is_harm { self.head.info.on_failure() } else { OnStageFailure::Pause };
+            let on_failure = if is_regression { self.head.info.on_failure() } else { OnStageFailure::Pause };
             match on_failure {
                 OnStageFailure::RollBackAll => return self.go_back(0, why),
                 OnStageFailure::RollBackStage => return self.go_back(stage, why),
@@ -138,15 +138,15 @@ impl Machine {
             StageState::Checking => self.ask_for_approval_or_run(stage),
             StageState::Running => {
                 self.verify_deployed(stage);
-                let is_waiting = |cluster: &Cluster| cluster.state() == State::Waiting;
-                if self.start_tasks(stage, is_waiting, State::Deploying) == Progress::Finished {
+                let is_waiting = |cluster: &RolloutClusterEntry| cluster.state() == State::Waiting;
+                if self.start_tasks(stage, is_waiting, State::Deploying) == StageActivity::Finished {
                     self.stages[stage].set_state(StageState::Passed);
                 }
             }
             StageState::Passed if stage + 1 < self.stages.len() => self.head.current += 1,
             StageState::Passed => {
                 self.mark_due(|cluster| cluster.state() == State::Passed && cluster.removals > 0);
-                self.head.set_phase(Phase::Pruning);
+                self.head.set_phase(RolloutPhase::Pruning);
             }
             StageState::AwaitingApproval | StageState::Stopped | StageState::Unspecified => {}
         }
@@ -205,17 +205,17 @@ impl Machine {
     }
 
     fn has_tasks_in(&self, stages: Range<usize>) -> bool {
-        self.clusters[self.members(stages)].iter().any(Cluster::has_task)
+        self.clusters[self.members(stages)].iter().any(RolloutClusterEntry::has_task)
     }
 
     fn is_stage_running(&self) -> bool {
         let is_running = self.stages[self.current()].state() == StageState::Running;
-        is_running && self.head.phase() == Phase::Stages && !self.head.is_paused
+        is_running && self.head.phase() == RolloutPhase::Stages && !self.head.is_paused
     }
 
     /// Goes on with the clusters whose soak or tests were stopped, as far as the stage has room for them.
     fn verify_deployed(&mut self, stage: usize) {
-        let mut active = self.find(only(stage), Cluster::has_task).len();
+        let mut active = self.find(only(stage), RolloutClusterEntry::has_task).len();
         for ix in self.find(only(stage), |cluster| cluster.state() == State::Deployed && !cluster.shown.failed) {
             if active >= self.at_once(stage) {
                 return;
@@ -260,15 +260,20 @@ impl Machine {
     }
 
     /// Lets as many of the `wanted` clusters enter a state with a task as the stage allows at once.
-    fn start_tasks(&mut self, stage: usize, wanted: impl Fn(&Cluster) -> bool, state: State) -> Progress {
-        let active = self.find(only(stage), Cluster::has_task).len();
+    fn start_tasks(
+        &mut self,
+        stage: usize,
+        wanted: impl Fn(&RolloutClusterEntry) -> bool,
+        state: State,
+    ) -> StageActivity {
+        let active = self.find(only(stage), RolloutClusterEntry::has_task).len();
         let candidates = self.find(only(stage), |cluster| !cluster.has_task() && wanted(cluster));
         for ix in candidates.iter().take(self.at_once(stage).saturating_sub(active)) {
             let cluster = self.cluster_mut(*ix);
             cluster.is_due = false;
             cluster.enter(state);
         }
-        if active == 0 && candidates.is_empty() { Progress::Finished } else { Progress::Busy }
+        if active == 0 && candidates.is_empty() { StageActivity::Finished } else { StageActivity::Busy }
     }
 
     fn at_once(&self, stage: usize) -> usize {
@@ -284,7 +289,7 @@ impl Machine {
             return;
         }
         for stage in self.all_stages() {
-            if self.start_tasks(stage, |cluster| cluster.is_due, State::Pruning) == Progress::Busy {
+            if self.start_tasks(stage, |cluster| cluster.is_due, State::Pruning) == StageActivity::Busy {
                 return;
             }
         }
@@ -320,7 +325,7 @@ impl Machine {
         self.head.is_paused = false;
         self.head.info.message = because.clone();
         self.head.because = because;
-        self.head.set_phase(Phase::GoingBack);
+        self.head.set_phase(RolloutPhase::GoingBack);
     }
 
     /// Rolls back one stage after the other, the last one first.
@@ -328,9 +333,9 @@ impl Machine {
         if self.head.is_paused {
             return;
         }
-        let is_due = |cluster: &Cluster| cluster.is_due && !cluster.deployed_by.is_empty();
+        let is_due = |cluster: &RolloutClusterEntry| cluster.is_due && !cluster.deployed_by.is_empty();
         for stage in self.all_stages().rev() {
-            if self.start_tasks(stage, is_due, State::RollingBack) == Progress::Busy {
+            if self.start_tasks(stage, is_due, State::RollingBack) == StageActivity::Busy {
                 return;
             }
         }
@@ -340,10 +345,11 @@ impl Machine {
             (clusters_in(&[State::Superseded]), "had a run from outside, which stays"),
             (clusters_in(&[State::Passed, State::Deployed]), "kept the new version"),
         ]);
-        let unchanged = self.find(self.head.back_to as usize..self.stages.len(), Cluster::has_version_from_before);
+        let unchanged =
+            self.find(self.head.back_to as usize..self.stages.len(), RolloutClusterEntry::has_version_from_before);
         // Many clusters have no changes if a version differs only in an override. That is no failure to go back, unless the version
         // has failed on one of them.
-        let keeps_failed_version = unchanged.iter().any(|ix| self.clusters[*ix].shows_harm());
+        let keeps_failed_version = unchanged.iter().any(|ix| self.clusters[*ix].shows_regression());
         let unchanged =
             self.sentences([(unchanged, "had the objects of this version before the rollout, so they stay")]);
         let message = [std::slice::from_ref(&self.head.because), &remains[..], &unchanged[..]].concat().join("; ");
@@ -377,7 +383,7 @@ impl Machine {
         }
         self.head.info.set_state(state);
         self.head.info.message = message;
-        self.head.set_phase(Phase::Ended);
+        self.head.set_phase(RolloutPhase::Ended);
     }
 
     /// Ends the soaks and the rechecks. They begin again when the rollout goes on.
@@ -397,7 +403,7 @@ impl Machine {
     }
 
     /// Marks exactly these clusters for the prune or the rollback.
-    fn mark_due(&mut self, is_due: impl Fn(&Cluster) -> bool) {
+    fn mark_due(&mut self, is_due: impl Fn(&RolloutClusterEntry) -> bool) {
         for ix in self.find(self.all_stages(), |cluster| cluster.is_due != is_due(cluster)) {
             let cluster = self.cluster_mut(ix);
             cluster.is_due = !cluster.is_due;

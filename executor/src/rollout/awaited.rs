@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, HashMap};
 use switchyard_proto::v1::{self, execute_response::Event};
 
 #[derive(Default)]
-pub(crate) struct Awaited {
+pub(crate) struct WaitReasons {
     /// The name of each step that has started, by its id.
     names: HashMap<String, String>,
     /// What each slow step waits for, by its id.
     reasons: BTreeMap<String, String>,
 }
 
-impl Awaited {
+impl WaitReasons {
     /// Takes the next event of the run.
     pub(crate) fn take(&mut self, event: &Event) {
         match event {
@@ -59,7 +59,7 @@ mod tests {
             |id: &str| v1::StepProgress { step_id: id.into(), waiting_for: "a pod".into(), ..Default::default() };
         let result = |id: &str| v1::TargetResult { step_id: id.into(), ..Default::default() };
         let object = v1::ObjectRef { name: "smoke".into(), ..Default::default() };
-        let mut awaited = Awaited::default();
+        let mut awaited = WaitReasons::default();
         for (event, wanted) in [
             (Event::StepStarted(v1::StepStarted { step_id: "1".into(), component: "db".into() }), ""),
             (Event::StepProgress(slow("1")), "db is waiting for a pod"),

@@ -22,12 +22,12 @@ pub(crate) struct Checks {
 
 /// What the results of one evaluation say of a cluster. The worst is the greatest.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Finding {
+pub(super) enum CheckVerdict {
     Passed,
     NotKnown(String),
     /// A check fails, and has not failed more often than it may.
     Tolerated(String),
-    Harm(String),
+    Regression(String),
 }
 
 /// Returns the time from the beginning of a soak to the first evaluation of a check.
@@ -57,13 +57,13 @@ impl Checks {
     }
 
     /// Takes the results of the checks that have begun.
-    pub(super) fn take(&mut self, results: &[CheckResult]) -> Finding {
+    pub(super) fn take(&mut self, results: &[CheckResult]) -> CheckVerdict {
         let worst = results.iter().map(|result| self.take_one(result.clone())).max();
         self.results.sort_by_key(|result| self.planned.iter().position(|check| check.name == result.name));
-        worst.unwrap_or(Finding::Passed)
+        worst.unwrap_or(CheckVerdict::Passed)
     }
 
-    fn take_one(&mut self, mut result: CheckResult) -> Finding {
+    fn take_one(&mut self, mut result: CheckResult) -> CheckVerdict {
         let check =
             self.planned.iter().find(|check| check.name == result.name).expect("only planned checks are evaluated");
         let position = self.results.iter().position(|former| former.name == result.name).unwrap_or_else(|| {
@@ -92,18 +92,18 @@ fn is_same_spike(check: &PlannedCheck, result: &CheckResult) -> bool {
     now.duration_since(last_failure).unwrap_or_default() < spike(check)
 }
 
-fn finding(check: &PlannedCheck, result: &CheckResult) -> Finding {
+fn finding(check: &PlannedCheck, result: &CheckResult) -> CheckVerdict {
     let CheckResult { message, failures, .. } = result;
     let tolerated = check.max_failures;
     match result.state() {
-        CheckState::Passed => Finding::Passed,
+        CheckState::Passed => CheckVerdict::Passed,
         CheckState::Failed if *failures <= tolerated => {
-            Finding::Tolerated(format!("{message} (failure {failures}; it tolerates {tolerated})"))
+            CheckVerdict::Tolerated(format!("{message} (failure {failures}; it tolerates {tolerated})"))
         }
-        CheckState::Failed if *failures == 1 => Finding::Harm(message.clone()),
-        CheckState::Failed => Finding::Harm(format!("{message} (it has failed {failures} times)")),
+        CheckState::Failed if *failures == 1 => CheckVerdict::Regression(message.clone()),
+        CheckState::Failed => CheckVerdict::Regression(format!("{message} (it has failed {failures} times)")),
         CheckState::NoData | CheckState::Unavailable | CheckState::Refused | CheckState::Unspecified => {
-            Finding::NotKnown(message.clone())
+            CheckVerdict::NotKnown(message.clone())
         }
     }
 }

@@ -3,7 +3,7 @@
 use switchyard_proto::v1::{self, Change, Readiness, Verdict, execute_response::Event};
 use switchyard_service::status::capped;
 
-use super::outcome::{Left, Pass, left_overs, results};
+use super::outcome::{ClusterChangeState, Pass, left_overs, results};
 
 /// Number of notes of one sort that a cluster has, and the size of each in bytes. Every event of the cluster repeats them.
 const MOST: usize = 8;
@@ -40,7 +40,7 @@ impl Notes {
             notes.warnings.extend(summary.warnings.iter().cloned());
         }
         // A rollback that is incomplete is repeated, and may then delete what it has kept.
-        if Left::of(summary.state()) != Left::Changed {
+        if ClusterChangeState::of(summary.state()) != ClusterChangeState::Changed {
             notes.kept = events.iter().filter_map(kept_by_rollback).collect();
         }
         notes

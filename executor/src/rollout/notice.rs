@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1::{self, RolloutState, StageState};
 use switchyard_service::rollout::{Pause, command, stage_name};
 
-use super::state::{Entry, Machine, Part};
+use super::state::{Machine, RolloutLogEntry, RolloutPart};
 
 /// The states that are told, each with the type of its event.
 pub(crate) const TYPES: [(RolloutState, &str); 9] = [
@@ -56,7 +56,7 @@ struct Situation {
 
 /// Reads a log from its beginning.
 #[derive(Clone, Default)]
-pub(crate) struct Reader {
+pub(crate) struct NoticeReader {
     machine: Machine,
     rows: i64,
     sequence: u64,
@@ -65,11 +65,13 @@ pub(crate) struct Reader {
 }
 
 /// Reports whether a row with this entry can have a notice. Most rows are about one cluster, and need no reading of the whole log.
-pub(crate) fn may_have_notice(entry: &Entry) -> bool {
+pub(crate) fn may_have_notice(entry: &RolloutLogEntry) -> bool {
     match &entry.part {
-        Some(Part::Head(head)) => type_of(head.info.state()).is_some(),
-        Some(Part::Stage(stage) | Part::StageWithChecks(stage)) => stage.state() == StageState::AwaitingApproval,
-        Some(Part::Cluster(_)) | None => false,
+        Some(RolloutPart::Head(head)) => type_of(head.info.state()).is_some(),
+        Some(RolloutPart::Stage(stage) | RolloutPart::StageWithChecks(stage)) => {
+            stage.state() == StageState::AwaitingApproval
+        }
+        Some(RolloutPart::Cluster(_)) | None => false,
     }
 }
 
@@ -77,9 +79,9 @@ fn type_of(state: RolloutState) -> Option<&'static str> {
     TYPES.iter().find(|(told, _)| *told == state).map(|(_, event_type)| *event_type)
 }
 
-impl Reader {
+impl NoticeReader {
     /// Takes the next row of the log, and returns its notice.
-    pub(crate) fn take(&mut self, entries: &[Entry]) -> Option<Notice> {
+    pub(crate) fn take(&mut self, entries: &[RolloutLogEntry]) -> Option<Notice> {
         self.rows += 1;
         self.sequence += entries.len() as u64;
         for entry in entries {

@@ -4,10 +4,10 @@ use std::time::SystemTime;
 
 use switchyard_proto::v1::{FailedClusters, RolloutClusterState as State, StageState};
 
-use super::state::{Cluster, Entry, Machine, Phase, only};
+use super::state::{Machine, RolloutClusterEntry, RolloutLogEntry, RolloutPhase, only};
 
 #[derive(Clone, Debug)]
-pub(crate) enum Order {
+pub(crate) enum RolloutCommand {
     Approve {
         digest: String,
     },
@@ -29,9 +29,14 @@ pub(crate) enum Order {
 
 impl Machine {
     /// Carries an order out, or says why it cannot and changes nothing. `by` is empty without authentication.
-    pub(crate) fn order(&mut self, order: &Order, by: &str, now: SystemTime) -> Result<Vec<Entry>, String> {
+    pub(crate) fn order(
+        &mut self,
+        order: &RolloutCommand,
+        by: &str,
+        now: SystemTime,
+    ) -> Result<Vec<RolloutLogEntry>, String> {
         let is_interrupted = self.head.info.interrupted;
-        if matches!(order, Order::ResumeIfInterrupted) && !is_interrupted {
+        if matches!(order, RolloutCommand::ResumeIfInterrupted) && !is_interrupted {
             return Ok(Vec::new());
         }
         if self.has_ended() {
@@ -39,17 +44,17 @@ impl Machine {
         }
         let before = self.snapshot();
         match order {
-            Order::Approve { digest } => self.approve(digest, by, now)?,
-            Order::Pause { .. } if self.head.is_paused && !is_interrupted => {}
-            Order::Pause { reason } => self.pause(described("paused", by, reason)),
-            Order::Interrupt { .. } if self.head.is_paused => {}
-            Order::Interrupt { reason } => {
+            RolloutCommand::Approve { digest } => self.approve(digest, by, now)?,
+            RolloutCommand::Pause { .. } if self.head.is_paused && !is_interrupted => {}
+            RolloutCommand::Pause { reason } => self.pause(described("paused", by, reason)),
+            RolloutCommand::Interrupt { .. } if self.head.is_paused => {}
+            RolloutCommand::Interrupt { reason } => {
                 self.pause(described("paused", by, reason));
                 self.head.info.interrupted = true;
             }
-            Order::Resume(failed) => self.resume(*failed)?,
-            Order::ResumeIfInterrupted => self.resume(FailedClusters::Unspecified)?,
-            Order::Abort { reason, keeps } => self.abort(described("aborted", by, reason), *keeps),
+            RolloutCommand::Resume(failed) => self.resume(*failed)?,
+            RolloutCommand::ResumeIfInterrupted => self.resume(FailedClusters::Unspecified)?,
+            RolloutCommand::Abort { reason, keeps } => self.abort(described("aborted", by, reason), *keeps),
         }
         Ok(self.advance(&before, now))
     }
@@ -90,9 +95,9 @@ impl Machine {
             return Err("the rollout is not paused; pause it to retry or skip clusters".into());
         }
         match self.head.phase() {
-            Phase::Stages => self.resume_stage(failed)?,
-            Phase::GoingBack => self.resume_rollback(failed),
-            Phase::Checking | Phase::Pruning | Phase::Ended => {
+            RolloutPhase::Stages => self.resume_stage(failed)?,
+            RolloutPhase::GoingBack => self.resume_rollback(failed),
+            RolloutPhase::Checking | RolloutPhase::Pruning | RolloutPhase::Ended => {
                 if failed != FailedClusters::Unspecified {
                     let why = "no stage is in progress, so no cluster can be retried or skipped; resume without that";
                     return Err(why.into());
@@ -124,8 +129,8 @@ impl Machine {
         }
         let retries_all = failed == FailedClusters::Retry;
         // After an outage or a new login, going on can only mean to try the unknown clusters again.
-        let retries_unknown = self.stop_of(stage, Cluster::counts_as_failed).is_some();
-        let is_retried = |cluster: &Cluster| {
+        let retries_unknown = self.stop_of(stage, RolloutClusterEntry::counts_as_failed).is_some();
+        let is_retried = |cluster: &RolloutClusterEntry| {
             let is_meant = retries_all || (retries_unknown && cluster.shown.unknown);
             let has_plan = cluster.tasks > 0;
             is_meant && cluster.counts_as_failed() && has_plan && cluster.state() != State::Superseded

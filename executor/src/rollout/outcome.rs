@@ -18,7 +18,7 @@ pub(crate) const CONTAINER_LOG: &str = "ContainerLog";
 pub(crate) const STOPPED: &str = "its rollout has failed or was aborted";
 
 #[derive(Clone, Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum TaskOutcome {
     /// The run is in progress. `waits_for` is empty unless a step is slow.
     Running {
         waits_for: String,
@@ -39,11 +39,11 @@ pub(crate) enum Outcome {
     Unchanged,
     /// A rollback has found that the deployment had changed nothing.
     NothingToRevert,
-    Failed(String, Left),
+    Failed(String, ClusterChangeState),
     /// The task has failed for a reason that says nothing about the version.
-    Unknown(String, Left),
+    Unknown(String, ClusterChangeState),
     /// The run was not started, was cancelled by the rollout, or has lost its executor.
-    Interrupted(Left),
+    Interrupted(ClusterChangeState),
     /// An object is no longer as the dry run has found it.
     Outdated,
     Superseded(String),
@@ -55,7 +55,7 @@ pub(crate) enum Outcome {
 
 /// What a run has left on its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Left {
+pub(crate) enum ClusterChangeState {
     Untouched,
     RolledBack,
     /// Also if that is not known.
@@ -98,21 +98,21 @@ pub(super) enum Pass {
     Rollback,
 }
 
-impl Outcome {
+impl TaskOutcome {
     /// Judges a run that has ended.
     pub(crate) fn of(purpose: Purpose, events: &[Event]) -> Self {
         let Some(Event::Summary(summary)) = events.last() else {
-            return Self::Unknown("its run has ended with an internal error".into(), Left::Changed);
+            return Self::Unknown("its run has ended with an internal error".into(), ClusterChangeState::Changed);
         };
-        let left = Left::of(summary.state());
-        if purpose == Purpose::RollBack && left != Left::Changed {
+        let left = ClusterChangeState::of(summary.state());
+        if purpose == Purpose::RollBack && left != ClusterChangeState::Changed {
             return match first_cause(events, Pass::Rollback) {
-                Some(why) => Self::Failed(format!("after the rollback: {why}"), Left::RolledBack),
+                Some(why) => Self::Failed(format!("after the rollback: {why}"), ClusterChangeState::RolledBack),
                 None if is_not_ready_again(summary) => {
                     let why = summary.warnings.iter().find(|warning| warning.contains("after the rollback"));
-                    Self::Failed(why.cloned().unwrap_or_default(), Left::RolledBack)
+                    Self::Failed(why.cloned().unwrap_or_default(), ClusterChangeState::RolledBack)
                 }
-                None if left == Left::Untouched => Self::NothingToRevert,
+                None if left == ClusterChangeState::Untouched => Self::NothingToRevert,
                 None => Self::Done,
             };
         }
@@ -156,14 +156,14 @@ impl Outcome {
             self,
             Self::Done
                 | Self::Unchanged
-                | Self::Failed(_, Left::Changed)
-                | Self::Unknown(_, Left::Changed)
-                | Self::Interrupted(Left::Changed)
+                | Self::Failed(_, ClusterChangeState::Changed)
+                | Self::Unknown(_, ClusterChangeState::Changed)
+                | Self::Interrupted(ClusterChangeState::Changed)
         )
     }
 }
 
-impl Left {
+impl ClusterChangeState {
     pub(super) fn of(state: DeploymentState) -> Self {
         match state {
             DeploymentState::Untouched | DeploymentState::Unspecified => Self::Untouched,

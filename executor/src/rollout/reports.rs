@@ -7,9 +7,9 @@ use switchyard_service::status::capped;
 
 use super::{
     notes::{self, Notes},
-    outcome::{Left, MAX_CAUSE, Outcome, Preview, add_warning},
+    outcome::{ClusterChangeState, MAX_CAUSE, Preview, TaskOutcome, add_warning},
     purpose::Purpose,
-    state::{Cluster, Entry, Machine, Phase, Task},
+    state::{ClusterTask, Machine, RolloutClusterEntry, RolloutLogEntry, RolloutPhase},
 };
 
 /// Number of runs that a cluster lists.
@@ -25,13 +25,13 @@ const NOTHING_TO_REVERT: &str = "nothing was rolled back, because the cluster ha
 
 /// What a task says of its work. A report can be repeated, and has no effect once the task has ended.
 #[derive(Clone, Debug)]
-pub(crate) struct Report {
+pub(crate) struct TaskReport {
     pub(crate) cluster: usize,
     /// Number of the task.
     pub(crate) task: u32,
     /// Empty if the task has no run.
     pub(crate) run_id: String,
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: TaskOutcome,
     /// Present once the task's run has ended.
     pub(crate) notes: Option<Notes>,
     /// The latest results of the cluster's checks; empty if the task has evaluated none.
@@ -39,9 +39,10 @@ pub(crate) struct Report {
 }
 
 impl Machine {
-    pub(crate) fn report(&mut self, report: &Report, now: SystemTime) -> Vec<Entry> {
-        let Report { cluster: ix, task, run_id, mut outcome, notes, checks } = report.clone();
-        let Some(Task { purpose, .. }) = self.clusters.get(ix).and_then(|cluster| cluster.task_with_number(task))
+    pub(crate) fn report(&mut self, report: &TaskReport, now: SystemTime) -> Vec<RolloutLogEntry> {
+        let TaskReport { cluster: ix, task, run_id, mut outcome, notes, checks } = report.clone();
+        let Some(ClusterTask { purpose, .. }) =
+            self.clusters.get(ix).and_then(|cluster| cluster.task_with_number(task))
         else {
             return Vec::new();
         };
@@ -50,12 +51,13 @@ impl Machine {
         if !run_id.is_empty() {
             list_run(cluster, &run_id);
         }
-        if let Outcome::Interrupted(left) = outcome {
+        if let TaskOutcome::Interrupted(left) = outcome {
             if !run_id.is_empty() {
                 cluster.losses += 1;
             }
             if cluster.losses > MOST_LOSSES {
-                outcome = Outcome::Unknown(format!("its runs have lost their executor {} times", cluster.losses), left);
+                outcome =
+                    TaskOutcome::Unknown(format!("its runs have lost their executor {} times", cluster.losses), left);
             }
         }
         if let Some(notes) = notes {
@@ -79,21 +81,21 @@ impl Machine {
         entries
     }
 
-    fn take(&mut self, ix: usize, purpose: Purpose, run_id: String, outcome: Outcome, now: SystemTime) {
+    fn take(&mut self, ix: usize, purpose: Purpose, run_id: String, outcome: TaskOutcome, now: SystemTime) {
         match outcome {
-            Outcome::Running { waits_for } => {
+            TaskOutcome::Running { waits_for } => {
                 // A run has its own timeouts, so its waiting does not use up the patience of the task.
                 let cluster = self.cluster_mut(ix);
                 cluster.stop_waiting();
                 cluster.shown.waits_for = capped(&waits_for, MAX_CAUSE);
             }
-            Outcome::Waits(why) => {
+            TaskOutcome::Waits(why) => {
                 let cluster = self.cluster_mut(ix);
                 cluster.shown.waits_for = capped(&why, MAX_CAUSE);
                 cluster.waits_since.get_or_insert(now.into());
             }
-            Outcome::Checked(preview) => self.checked(ix, run_id, preview),
-            Outcome::Watched { soaked, counters, warning } => {
+            TaskOutcome::Checked(preview) => self.checked(ix, run_id, preview),
+            TaskOutcome::Watched { soaked, counters, warning } => {
                 let cluster = self.cluster_mut(ix);
                 cluster.shown.soaked = soaked.try_into().ok();
                 cluster.shown.warning = capped(&warning, MAX_CAUSE);
@@ -101,37 +103,37 @@ impl Machine {
                 cluster.stop_waiting();
                 self.verify(ix);
             }
-            Outcome::Warned(warning) => {
+            TaskOutcome::Warned(warning) => {
                 add_warning(&mut self.cluster_mut(ix).shown.warning, &capped(&warning, MAX_CAUSE))
             }
-            Outcome::Unchanged if self.clusters[ix].shown.unchanged => self.cluster_mut(ix).enter(State::Passed),
-            Outcome::Done | Outcome::Unchanged => self.done(ix, purpose),
-            Outcome::NothingToRevert => self.gone_back(ix, Left::Untouched),
-            Outcome::Superseded(why) => self.superseded(ix, &why),
-            Outcome::UnknownOwnRun(why) => {
+            TaskOutcome::Unchanged if self.clusters[ix].shown.unchanged => self.cluster_mut(ix).enter(State::Passed),
+            TaskOutcome::Done | TaskOutcome::Unchanged => self.done(ix, purpose),
+            TaskOutcome::NothingToRevert => self.gone_back(ix, ClusterChangeState::Untouched),
+            TaskOutcome::Superseded(why) => self.superseded(ix, &why),
+            TaskOutcome::UnknownOwnRun(why) => {
                 // Taken for harm, a repeated CI job with an old store would roll back the canary of a rollout that has succeeded.
                 let shown = &mut self.cluster_mut(ix).shown;
                 shown.unknown |= !shown.failed;
                 self.superseded(ix, &why);
             }
-            Outcome::Outdated => self.outdated(ix),
-            Outcome::Denied(why) => self.denied(ix, purpose, &why),
-            Outcome::Failed(why, left) => self.failed(ix, purpose, &why, left),
-            Outcome::Unknown(why, left) => self.unknown(ix, purpose, &why, left),
-            Outcome::Interrupted(left) => self.interrupted(ix, purpose, left),
+            TaskOutcome::Outdated => self.outdated(ix),
+            TaskOutcome::Denied(why) => self.denied(ix, purpose, &why),
+            TaskOutcome::Failed(why, left) => self.failed(ix, purpose, &why, left),
+            TaskOutcome::Unknown(why, left) => self.unknown(ix, purpose, &why, left),
+            TaskOutcome::Interrupted(left) => self.interrupted(ix, purpose, left),
         }
     }
 
     fn done(&mut self, ix: usize, purpose: Purpose) {
         match purpose {
             // Neither a dry run nor a soak ends like this: they have outcomes of their own.
-            Purpose::DryRun | Purpose::Soak => self.interrupted(ix, purpose, Left::Untouched),
+            Purpose::DryRun | Purpose::Soak => self.interrupted(ix, purpose, ClusterChangeState::Untouched),
             Purpose::Deploy => {
                 self.cluster_mut(ix).shown.unchanged = false;
                 self.verify(ix);
             }
             Purpose::Test | Purpose::Recheck | Purpose::Prune => self.cluster_mut(ix).enter(State::Passed),
-            Purpose::RollBack => self.gone_back(ix, Left::RolledBack),
+            Purpose::RollBack => self.gone_back(ix, ClusterChangeState::RolledBack),
         }
     }
 
@@ -150,7 +152,7 @@ impl Machine {
         cluster.shown.unchanged = false;
         cluster.enter(State::Checking);
         self.withdraw_approval(ix, HAS_CHANGED);
-        if self.head.phase() == Phase::Stages && !self.settings(self.current()).approval {
+        if self.head.phase() == RolloutPhase::Stages && !self.settings(self.current()).approval {
             self.pause(format!("an object on {} has changed since its dry run", self.names(&[ix])));
         }
     }
@@ -158,18 +160,20 @@ impl Machine {
     /// Handles a task that may not begin, as when the rollout's author lacks a permission.
     fn denied(&mut self, ix: usize, purpose: Purpose, why: &str) {
         if purpose == Purpose::RollBack {
-            return self.failed(ix, purpose, why, Left::Changed);
+            return self.failed(ix, purpose, why, ClusterChangeState::Changed);
         }
         match self.head.phase() {
-            Phase::Checking | Phase::GoingBack | Phase::Ended => self.unknown(ix, purpose, why, Left::Untouched),
+            RolloutPhase::Checking | RolloutPhase::GoingBack | RolloutPhase::Ended => {
+                self.unknown(ix, purpose, why, ClusterChangeState::Untouched)
+            }
             // A missing permission says nothing about the version, and a rollback would lack the permission too.
-            Phase::Stages | Phase::Pruning => {
+            RolloutPhase::Stages | RolloutPhase::Pruning => {
                 self.pause(capped(&format!("{} cannot go on: {why}", self.names(&[ix])), MAX_CAUSE));
                 if purpose != Purpose::DryRun {
-                    self.interrupted(ix, purpose, Left::Untouched);
+                    self.interrupted(ix, purpose, ClusterChangeState::Untouched);
                 } else if self.clusters[ix].digest.is_empty() {
                     // The cluster is being retried, and would otherwise be deployed without any dry run.
-                    self.unknown(ix, purpose, why, Left::Untouched);
+                    self.unknown(ix, purpose, why, ClusterChangeState::Untouched);
                 } else {
                     self.cluster_mut(ix).enter(State::Waiting);
                 }
@@ -215,7 +219,7 @@ impl Machine {
     /// `because` follows the name of the cluster.
     fn withdraw_approval(&mut self, ix: usize, because: &str) {
         let position = self.clusters[ix].stage as usize;
-        if self.head.phase() != Phase::Stages || !self.settings(position).approval {
+        if self.head.phase() != RolloutPhase::Stages || !self.settings(position).approval {
             return;
         }
         let name = self.names(&[ix]);
@@ -230,7 +234,7 @@ impl Machine {
         }
     }
 
-    fn failed(&mut self, ix: usize, purpose: Purpose, why: &str, left: Left) {
+    fn failed(&mut self, ix: usize, purpose: Purpose, why: &str, left: ClusterChangeState) {
         match purpose {
             // The cluster has the new version and has passed its checks. Only left-overs remain.
             Purpose::Prune => {
@@ -244,8 +248,10 @@ impl Machine {
                 }
                 self.blame(ix, why);
                 match left {
-                    Left::RolledBack => self.restored(ix, left),
-                    Left::Untouched | Left::Changed => self.cluster_mut(ix).enter(State::NotRolledBack),
+                    ClusterChangeState::RolledBack => self.restored(ix, left),
+                    ClusterChangeState::Untouched | ClusterChangeState::Changed => {
+                        self.cluster_mut(ix).enter(State::NotRolledBack)
+                    }
                 }
             }
             Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck => {
@@ -254,7 +260,7 @@ impl Machine {
                 cluster.is_refused = purpose == Purpose::DryRun;
                 if !cluster.deployed_by.is_empty() {
                     cluster.enter(State::RollingBack);
-                } else if purpose == Purpose::Deploy && left == Left::Changed {
+                } else if purpose == Purpose::Deploy && left == ClusterChangeState::Changed {
                     // Its run cannot be found, so nothing says what to restore.
                     cluster.enter(State::NotRolledBack);
                 } else {
@@ -265,7 +271,7 @@ impl Machine {
     }
 
     /// Handles a failure that says nothing about the version. A cluster that has the whole version keeps it.
-    fn unknown(&mut self, ix: usize, purpose: Purpose, why: &str, left: Left) {
+    fn unknown(&mut self, ix: usize, purpose: Purpose, why: &str, left: ClusterChangeState) {
         match purpose {
             Purpose::Prune | Purpose::RollBack => self.failed(ix, purpose, why, left),
             Purpose::DryRun | Purpose::Deploy => {
@@ -282,16 +288,16 @@ impl Machine {
     }
 
     /// Handles a task that has ended without a verdict on the cluster.
-    fn interrupted(&mut self, ix: usize, purpose: Purpose, left: Left) {
-        let goes_back = self.head.phase() == Phase::GoingBack;
+    fn interrupted(&mut self, ix: usize, purpose: Purpose, left: ClusterChangeState) {
+        let goes_back = self.head.phase() == RolloutPhase::GoingBack;
         let cluster = self.cluster_mut(ix);
         match purpose {
             Purpose::DryRun if goes_back => cluster.enter(State::Waiting),
             Purpose::DryRun => cluster.enter(State::Checking),
             Purpose::Deploy => match left {
-                Left::Untouched => cluster.enter(State::Waiting),
-                Left::RolledBack => self.restored(ix, left),
-                Left::Changed => cluster.enter(State::RollingBack),
+                ClusterChangeState::Untouched => cluster.enter(State::Waiting),
+                ClusterChangeState::RolledBack => self.restored(ix, left),
+                ClusterChangeState::Changed => cluster.enter(State::RollingBack),
             },
             Purpose::Soak | Purpose::Test => cluster.enter(State::Deployed),
             Purpose::Recheck => cluster.begin_recheck(),
@@ -304,7 +310,7 @@ impl Machine {
     }
 
     /// Handles a rollback that has succeeded. What was said of an earlier attempt is no longer true.
-    fn gone_back(&mut self, ix: usize, left: Left) {
+    fn gone_back(&mut self, ix: usize, left: ClusterChangeState) {
         let cluster = self.cluster_mut(ix);
         if cluster.has_failed_only_to_go_back {
             cluster.forget_failure();
@@ -315,8 +321,8 @@ impl Machine {
     }
 
     /// Notes that a cluster has no changes of the rollout. A cluster that has not failed begins again, unless the rollout goes back.
-    fn restored(&mut self, ix: usize, left: Left) {
-        let goes_on = self.head.phase() == Phase::Stages;
+    fn restored(&mut self, ix: usize, left: ClusterChangeState) {
+        let goes_on = self.head.phase() == RolloutPhase::Stages;
         let cluster = self.cluster_mut(ix);
         cluster.deployed_by.clear();
         if goes_on && !cluster.shown.failed {
@@ -325,10 +331,10 @@ impl Machine {
             return;
         }
         cluster.enter(match left {
-            Left::RolledBack => State::RolledBack,
-            Left::Untouched | Left::Changed => State::Untouched,
+            ClusterChangeState::RolledBack => State::RolledBack,
+            ClusterChangeState::Untouched | ClusterChangeState::Changed => State::Untouched,
         });
-        if cluster.shows_harm() && cluster.has_version_from_before() {
+        if cluster.shows_regression() && cluster.has_version_from_before() {
             self.blame(ix, NOTHING_TO_REVERT);
         }
     }
@@ -353,7 +359,7 @@ fn take_notes(shown: &mut v1::RolloutCluster, purpose: Purpose, Notes { warnings
 }
 
 /// Adds the run of the current task to those that the cluster lists, unless it is there.
-fn list_run(cluster: &mut Cluster, run_id: &str) {
+fn list_run(cluster: &mut RolloutClusterEntry, run_id: &str) {
     let purpose = cluster.shown.state;
     let runs = &mut cluster.shown.runs;
     if runs.last().is_some_and(|last| last.run_id == run_id) {

@@ -12,7 +12,7 @@ use prost::Message;
 use switchyard_proto::v1::{CheckResult, Health, Readiness};
 
 use super::{
-    checks::{Checks, Finding, QUERY_LIMIT, QUEUE_LIMIT},
+    checks::{CheckVerdict, Checks, QUERY_LIMIT, QUEUE_LIMIT},
     version::Comparison,
 };
 use crate::{
@@ -37,10 +37,10 @@ pub(crate) struct Counters {
 
 /// One look at a cluster.
 #[derive(Clone, Default)]
-pub(crate) struct Seen {
-    pub(crate) objects: Vec<Object>,
+pub(crate) struct SoakObservation {
+    pub(crate) objects: Vec<SoakObject>,
     /// The pods that are meant to keep running, unless they are known to belong to other objects.
-    pub(crate) pods: Vec<Pod>,
+    pub(crate) pods: Vec<SoakPod>,
     /// A namespace whose pods the credentials may not list.
     pub(crate) closed_namespace: Option<String>,
     /// The results of the checks that have begun.
@@ -48,7 +48,7 @@ pub(crate) struct Seen {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct Object {
+pub(crate) struct SoakObject {
     /// Kind and name.
     pub(crate) label: String,
     pub(crate) uid: String,
@@ -63,7 +63,7 @@ pub(crate) struct Object {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct Pod {
+pub(crate) struct SoakPod {
     pub(crate) name: String,
     pub(crate) uid: String,
     /// Uid of the object of the plan that it belongs to.
@@ -77,7 +77,7 @@ pub(crate) struct Pod {
 
 /// Time for which a cluster's health may be in doubt.
 #[derive(Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct HealthTimeout {
     pub(crate) timeout: Duration,
     /// Gives more time to pods that are starting.
     pub(crate) extension: Option<Extension>,
@@ -85,8 +85,8 @@ pub(crate) struct Patience {
 
 /// Why a cluster does not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
-    Harm(String),
+pub(crate) enum SoakFailure {
+    Regression(String),
     Unknown(String),
 }
 
@@ -102,19 +102,19 @@ pub(crate) struct Soak {
     /// Whether a pod has shown harm, and no object has said why.
     pub(crate) lacks_details: bool,
     length: Duration,
-    patience: Patience,
-    state: State,
+    health_timeout: HealthTimeout,
+    state: SoakState,
     /// Uids of the pods that have been ready, and have not been disrupted since.
     ready_pods: HashSet<String>,
     /// Uids of the objects that have been seen with pods.
     parents: HashSet<String>,
 }
 
-enum State {
+enum SoakState {
     New,
     /// The time of the last look.
     Healthy(Instant),
-    InDoubt {
+    Indeterminate {
         since: Instant,
         deadline: Instant,
         why: String,
@@ -124,13 +124,13 @@ enum State {
 /// What one look says of a cluster, or of one of its objects.
 enum Judgement {
     Healthy,
-    InDoubt(Doubt, String),
-    Harm(String),
+    Indeterminate(SoakWaitReason, String),
+    Regression(String),
 }
 
 /// Why the clock stands.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Doubt {
+enum SoakWaitReason {
     /// Pods are starting, and nothing has gone wrong with them.
     Starting,
     NotKnown,
@@ -140,7 +140,7 @@ enum Doubt {
     Unexplained,
 }
 
-impl Seen {
+impl SoakObservation {
     /// Returns what an unhealthy object says of itself, as the end of a cause.
     pub(crate) fn details(&self) -> Option<String> {
         let unhealthy = self.objects.iter().find(|object| object.health == Health::Unhealthy)?;
@@ -149,7 +149,7 @@ impl Seen {
 }
 
 impl Counters {
-    fn of(Seen { objects, pods, .. }: &Seen) -> Self {
+    fn of(SoakObservation { objects, pods, .. }: &SoakObservation) -> Self {
         let troubled = pods.iter().filter(|pod| pod.troubles() > 0);
         let with_spec = objects.iter().filter(|object| object.generation > 0);
         Self {
@@ -159,7 +159,7 @@ impl Counters {
     }
 }
 
-impl Pod {
+impl SoakPod {
     /// Returns a number that grows with each restart, and with an eviction.
     fn troubles(&self) -> u64 {
         if matches!(self.health, PodHealth::Evicted(_)) { u64::MAX } else { self.restarts }
@@ -174,7 +174,7 @@ fn has_grown(number: u64, known: &BTreeMap<String, u64>, uid: &str) -> bool {
 impl Soak {
     pub(crate) fn new(
         length: Duration,
-        patience: Patience,
+        health_timeout: HealthTimeout,
         soaked: Duration,
         counters: Option<Counters>,
         checks: Checks,
@@ -187,39 +187,39 @@ impl Soak {
             checks,
             lacks_details: false,
             length,
-            patience,
-            state: State::New,
+            health_timeout,
+            state: SoakState::New,
             ready_pods: HashSet::new(),
             parents: HashSet::new(),
         }
     }
 
     /// Returns why the clock stands; `None` if the last look has shown the cluster healthy.
-    pub(crate) fn doubt(&self) -> Option<&str> {
+    pub(crate) fn wait_reason(&self) -> Option<&str> {
         match &self.state {
-            State::New => Some("it has not been checked yet"),
-            State::Healthy(_) => None,
-            State::InDoubt { why, .. } => Some(why),
+            SoakState::New => Some("it has not been checked yet"),
+            SoakState::Healthy(_) => None,
+            SoakState::Indeterminate { why, .. } => Some(why),
         }
     }
 
     /// Reports whether the cluster has been healthy for the whole soak, and still is.
     pub(crate) fn has_passed(&self) -> bool {
-        self.doubt().is_none() && self.soaked >= self.length
+        self.wait_reason().is_none() && self.soaked >= self.length
     }
 
     /// Takes a look, or why it could not be made.
-    pub(crate) fn take(&mut self, seen: Result<&Seen, &String>, now: Instant) -> Result<(), Ending> {
+    pub(crate) fn take(&mut self, seen: Result<&SoakObservation, &String>, now: Instant) -> Result<(), SoakFailure> {
         let judgement = match seen {
             Ok(seen) => self.judge_with_checks(seen),
-            Err(why) => Judgement::InDoubt(Doubt::NotKnown, why.clone()),
+            Err(why) => Judgement::Indeterminate(SoakWaitReason::NotKnown, why.clone()),
         };
         match judgement {
-            Judgement::Harm(why) => Err(Ending::Harm(why)),
-            Judgement::InDoubt(doubt, why) => self.wait(doubt, why, now),
+            Judgement::Regression(why) => Err(SoakFailure::Regression(why)),
+            Judgement::Indeterminate(wait_reason, why) => self.wait(wait_reason, why, now),
             Judgement::Healthy => {
                 // Nobody has watched the cluster during a longer gap: the process was stopped, or has waited for its store.
-                if let State::Healthy(previous) = self.state
+                if let SoakState::Healthy(previous) = self.state
                     && now - previous <= self.longest_gap()
                 {
                     self.soaked = self.length.min(self.soaked + (now - previous));
@@ -228,7 +228,7 @@ impl Soak {
                 if seen.is_ok_and(|seen| seen.checks.len() < self.checks.len()) {
                     self.soaked = self.soaked.min(self.length.saturating_sub(Duration::from_nanos(1)));
                 }
-                self.state = State::Healthy(now);
+                self.state = SoakState::Healthy(now);
                 Ok(())
             }
         }
@@ -240,43 +240,49 @@ impl Soak {
         self.interval + LOOK_LIMIT + for_queries
     }
 
-    fn wait(&mut self, doubt: Doubt, why: String, now: Instant) -> Result<(), Ending> {
-        let Patience { timeout, extension } = self.patience;
+    fn wait(&mut self, wait_reason: SoakWaitReason, why: String, now: Instant) -> Result<(), SoakFailure> {
+        let HealthTimeout { timeout, extension } = self.health_timeout;
         let (since, mut deadline) = match self.state {
             // A failing check ends by itself, in harm or with good values, and that can take longer than the timeout.
-            State::InDoubt { since, deadline, .. } if doubt != Doubt::FailingCheck => (since, deadline),
-            State::InDoubt { .. } | State::New | State::Healthy(_) => (now, now + timeout),
+            SoakState::Indeterminate { since, deadline, .. } if wait_reason != SoakWaitReason::FailingCheck => {
+                (since, deadline)
+            }
+            SoakState::Indeterminate { .. } | SoakState::New | SoakState::Healthy(_) => (now, now + timeout),
         };
-        if doubt == Doubt::Starting
+        if wait_reason == SoakWaitReason::Starting
             && let Some(extension) = extension
         {
             deadline = extension.of(since + timeout, now);
         }
         if now < deadline {
-            self.state = State::InDoubt { since, deadline, why };
+            self.state = SoakState::Indeterminate { since, deadline, why };
             return Ok(());
         }
         let waited = humantime::format_duration(Duration::from_secs((deadline - since).as_secs().max(1)));
         let why = format!("it was not seen healthy for {waited}: {why}");
-        Err(if doubt == Doubt::Unexplained { Ending::Harm(why) } else { Ending::Unknown(why) })
+        Err(if wait_reason == SoakWaitReason::Unexplained {
+            SoakFailure::Regression(why)
+        } else {
+            SoakFailure::Unknown(why)
+        })
     }
 
-    fn judge_with_checks(&mut self, seen: &Seen) -> Judgement {
+    fn judge_with_checks(&mut self, seen: &SoakObservation) -> Judgement {
         let of_objects = self.judge(seen);
         // The metrics of a workload that is paused, scaled to zero or being drained say nothing about the version.
         if !matches!(of_objects, Judgement::Healthy) {
             return of_objects;
         }
         match self.checks.take(&seen.checks) {
-            Finding::Passed => Judgement::Healthy,
-            Finding::NotKnown(why) => Judgement::InDoubt(Doubt::NotKnown, why),
-            Finding::Tolerated(why) => Judgement::InDoubt(Doubt::FailingCheck, why),
-            Finding::Harm(why) => Judgement::Harm(why),
+            CheckVerdict::Passed => Judgement::Healthy,
+            CheckVerdict::NotKnown(why) => Judgement::Indeterminate(SoakWaitReason::NotKnown, why),
+            CheckVerdict::Tolerated(why) => Judgement::Indeterminate(SoakWaitReason::FailingCheck, why),
+            CheckVerdict::Regression(why) => Judgement::Regression(why),
         }
     }
 
-    fn judge(&mut self, seen: &Seen) -> Judgement {
-        let Seen { objects, pods, closed_namespace, .. } = seen;
+    fn judge(&mut self, seen: &SoakObservation) -> Judgement {
+        let SoakObservation { objects, pods, closed_namespace, .. } = seen;
         if let Some(namespace) = closed_namespace {
             self.warning = format!(
                 "restarts were not watched, because the credentials may not list pods in namespace {namespace}"
@@ -287,15 +293,15 @@ impl Soak {
         if self.counters.is_none()
             && let Some(unread) = objects.iter().find(|object| object.health == Health::Unknown)
         {
-            return Judgement::InDoubt(Doubt::NotKnown, format!("{}: {}", unread.label, unread.cause));
+            return Judgement::Indeterminate(SoakWaitReason::NotKnown, format!("{}: {}", unread.label, unread.cause));
         }
         let mut counters = self.counters.take().unwrap_or_else(|| Counters::of(seen));
-        let judgement = match self.harm_to_pods(pods, &mut counters) {
-            Some(harm) => {
+        let judgement = match self.pod_regression(pods, &mut counters) {
+            Some(regression) => {
                 // The rollback deletes the pod, so this is the only chance to say why it has crashed.
                 let details = seen.details();
                 self.lacks_details = details.is_none();
-                Judgement::Harm(harm + &details.unwrap_or_default())
+                Judgement::Regression(regression + &details.unwrap_or_default())
             }
             None => self.judge_objects(seen, &mut counters),
         };
@@ -304,10 +310,10 @@ impl Soak {
     }
 
     /// Names a pod of the deployment that has crashed, was evicted for its own limits, or has ceased to be ready.
-    fn harm_to_pods(&mut self, pods: &[Pod], known: &mut Counters) -> Option<String> {
+    fn pod_regression(&mut self, pods: &[SoakPod], known: &mut Counters) -> Option<String> {
         let were_ready = std::mem::take(&mut self.ready_pods);
         for pod in pods {
-            let Pod { name, uid, health, .. } = pod;
+            let SoakPod { name, uid, health, .. } = pod;
             self.parents.insert(pod.parent.clone());
             if pod.was_restarted_by_node {
                 known.restarts.insert(uid.clone(), pod.restarts);
@@ -316,7 +322,7 @@ impl Soak {
                 self.ready_pods.insert(uid.clone());
             }
             let is_new = has_grown(pod.troubles(), &known.restarts, uid);
-            let harm = match health {
+            let regression = match health {
                 PodHealth::Disrupted => continue,
                 PodHealth::Evicted(message) if is_new => format!("pod {name} was evicted: {message}"),
                 _ if is_new => format!("a container of pod {name} has restarted"),
@@ -324,31 +330,31 @@ impl Soak {
                 PodHealth::NotReady if were_ready.contains(uid) => format!("pod {name} is no longer ready"),
                 PodHealth::Ready | PodHealth::NotReady | PodHealth::Evicted(_) => continue,
             };
-            let Some(why) = &pod.owner_error else { return Some(harm) };
-            self.warning = format!("{harm}, which was not counted because its owner cannot be read: {why}");
+            let Some(why) = &pod.owner_error else { return Some(regression) };
+            self.warning = format!("{regression}, which was not counted because its owner cannot be read: {why}");
         }
         None
     }
 
     /// Returns the worst that is said of an object.
-    fn judge_objects(&self, seen: &Seen, known: &mut Counters) -> Judgement {
+    fn judge_objects(&self, seen: &SoakObservation, known: &mut Counters) -> Judgement {
         let mut worst = None;
         for object in &seen.objects {
             match self.judge_object(object, seen.closed_namespace.is_some(), known) {
                 Judgement::Healthy => {}
-                Judgement::InDoubt(doubt, why) => worst = worst.max(Some((doubt, why))),
-                harm @ Judgement::Harm(_) => return harm,
+                Judgement::Indeterminate(wait_reason, why) => worst = worst.max(Some((wait_reason, why))),
+                regression @ Judgement::Regression(_) => return regression,
             }
         }
-        worst.map_or(Judgement::Healthy, |(doubt, why)| Judgement::InDoubt(doubt, why))
+        worst.map_or(Judgement::Healthy, |(wait_reason, why)| Judgement::Indeterminate(wait_reason, why))
     }
 
-    fn judge_object(&self, object: &Object, are_pods_hidden: bool, known: &mut Counters) -> Judgement {
-        let Object { label, uid, generation, health, readiness, cause, .. } = object;
-        let not_known = |why: &str| Judgement::InDoubt(Doubt::NotKnown, format!("{label}: {why}"));
+    fn judge_object(&self, object: &SoakObject, are_pods_hidden: bool, known: &mut Counters) -> Judgement {
+        let SoakObject { label, uid, generation, health, readiness, cause, .. } = object;
+        let not_known = |why: &str| Judgement::Indeterminate(SoakWaitReason::NotKnown, format!("{label}: {why}"));
         match &object.comparison {
             Some(Comparison::Undone(field)) => {
-                return Judgement::Harm(format!(
+                return Judgement::Regression(format!(
                     "somebody else has changed {field} of {label}, so it no longer has this version"
                 ));
             }
@@ -372,13 +378,14 @@ impl Soak {
             Health::Unknown | Health::Unspecified => not_known(cause),
             // No pod has shown harm, so new ones are being started: by an autoscaler, after a drain, or on a new node.
             Health::Unhealthy if *readiness == Readiness::Progressing && (is_newer || self.parents.contains(uid)) => {
-                let doubt = if object.is_on_its_way { Doubt::Starting } else { Doubt::NotKnown };
-                Judgement::InDoubt(doubt, format!("{label}: {cause}"))
+                let wait_reason =
+                    if object.is_on_its_way { SoakWaitReason::Starting } else { SoakWaitReason::NotKnown };
+                Judgement::Indeterminate(wait_reason, format!("{label}: {cause}"))
             }
             Health::Unhealthy if *readiness == Readiness::Progressing && are_pods_hidden => {
-                Judgement::InDoubt(Doubt::Unexplained, format!("{label}: {cause}"))
+                Judgement::Indeterminate(SoakWaitReason::Unexplained, format!("{label}: {cause}"))
             }
-            Health::Unhealthy => Judgement::Harm(format!("{label} is not healthy: {cause}")),
+            Health::Unhealthy => Judgement::Regression(format!("{label} is not healthy: {cause}")),
         }
     }
 }

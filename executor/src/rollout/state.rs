@@ -14,24 +14,24 @@ use super::{purpose::Purpose, soak::Counters};
 
 /// The new state of one part of a rollout.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Entry {
+pub(crate) struct RolloutLogEntry {
     #[prost(message, required, tag = "1")]
     pub(crate) time: Timestamp,
     /// Position of the part among the stages, or among the clusters.
     #[prost(uint32, tag = "2")]
     pub(crate) position: u32,
-    #[prost(oneof = "Part", tags = "3, 4, 5, 6")]
-    pub(crate) part: Option<Part>,
+    #[prost(oneof = "RolloutPart", tags = "3, 4, 5, 6")]
+    pub(crate) part: Option<RolloutPart>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-pub(crate) enum Part {
+pub(crate) enum RolloutPart {
     #[prost(message, tag = "3")]
-    Head(Head),
+    Head(RolloutHead),
     #[prost(message, tag = "4")]
     Stage(v1::RolloutStage),
     #[prost(message, tag = "5")]
-    Cluster(Cluster),
+    Cluster(RolloutClusterEntry),
     /// An executor of a56267d would drop the checks from a `Stage`. It does not touch a log that has a part which it does not know.
     #[prost(message, tag = "6")]
     StageWithChecks(v1::RolloutStage),
@@ -39,10 +39,10 @@ pub(crate) enum Part {
 
 /// The state of the rollout as a whole.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Head {
+pub(crate) struct RolloutHead {
     #[prost(message, required, tag = "1")]
     pub(crate) info: v1::RolloutInfo,
-    #[prost(enumeration = "Phase", tag = "2")]
+    #[prost(enumeration = "RolloutPhase", tag = "2")]
     pub(super) phase: i32,
     /// The last stage whose turn has come.
     #[prost(uint32, tag = "3")]
@@ -65,7 +65,7 @@ pub(crate) struct Head {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub(crate) enum Phase {
+pub(crate) enum RolloutPhase {
     Checking = 0,
     Stages = 1,
     Pruning = 2,
@@ -74,7 +74,7 @@ pub(crate) enum Phase {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Cluster {
+pub(crate) struct RolloutClusterEntry {
     /// What callers see of the cluster.
     #[prost(message, required, tag = "1")]
     pub(crate) shown: v1::RolloutCluster,
@@ -130,24 +130,24 @@ pub(crate) struct Cluster {
 
 /// The work that a cluster has now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Task {
+pub(crate) struct ClusterTask {
     /// Counts the tasks of the cluster, so that a late report is not taken for that of a later task.
     pub(crate) number: u32,
     pub(crate) purpose: Purpose,
 }
 
-impl Cluster {
+impl RolloutClusterEntry {
     pub(crate) fn state(&self) -> State {
         self.shown.state()
     }
 
-    pub(crate) fn task(&self) -> Option<Task> {
+    pub(crate) fn task(&self) -> Option<ClusterTask> {
         let purpose = if self.is_rechecked { Purpose::Recheck } else { Purpose::of(self.state())? };
-        Some(Task { number: self.tasks, purpose })
+        Some(ClusterTask { number: self.tasks, purpose })
     }
 
     /// Returns the current task if it has this number.
-    pub(crate) fn task_with_number(&self, number: u32) -> Option<Task> {
+    pub(crate) fn task_with_number(&self, number: u32) -> Option<ClusterTask> {
         self.task().filter(|task| task.number == number)
     }
 
@@ -206,17 +206,17 @@ impl Cluster {
     }
 
     /// Reports whether the version has done harm on the cluster. Neither a dry run nor a rollback can show that.
-    pub(super) fn shows_harm(&self) -> bool {
+    pub(super) fn shows_regression(&self) -> bool {
         self.shown.failed && !self.shown.unknown && !self.is_refused && !self.has_failed_only_to_go_back
     }
 }
 
-impl Entry {
+impl RolloutLogEntry {
     pub(crate) fn event(&self, sequence: u64) -> v1::WatchRolloutResponse {
         let event = self.part.as_ref().map(|part| match part {
-            Part::Head(head) => Event::Rollout(head.info.clone()),
-            Part::Stage(stage) | Part::StageWithChecks(stage) => Event::Stage(stage.clone()),
-            Part::Cluster(cluster) => Event::Cluster(cluster.shown.clone()),
+            RolloutPart::Head(head) => Event::Rollout(head.info.clone()),
+            RolloutPart::Stage(stage) | RolloutPart::StageWithChecks(stage) => Event::Stage(stage.clone()),
+            RolloutPart::Cluster(cluster) => Event::Cluster(cluster.shown.clone()),
         });
         v1::WatchRolloutResponse { sequence, time: Some(self.time), event }
     }
@@ -225,19 +225,19 @@ impl Entry {
 /// A rollout as its log has left it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Machine {
-    pub(crate) head: Head,
+    pub(crate) head: RolloutHead,
     pub(crate) stages: Vec<v1::RolloutStage>,
     /// In the order of their stages.
-    pub(crate) clusters: Vec<Cluster>,
+    pub(crate) clusters: Vec<RolloutClusterEntry>,
     /// The clusters that the current order or report has touched, as they were before. Comparing all clusters for each report would
     /// take quadratic time.
-    touched: BTreeMap<usize, Cluster>,
+    touched: BTreeMap<usize, RolloutClusterEntry>,
 }
 
 /// The head and the stages before an order or a report, to find out which of them belong into the log.
 #[derive(Default)]
 pub(super) struct Snapshot {
-    head: Head,
+    head: RolloutHead,
     stages: Vec<v1::RolloutStage>,
 }
 
@@ -258,17 +258,17 @@ impl Machine {
                 let cause = unplanned.get(&name).cloned().unwrap_or_default();
                 let stage = settings.name.clone();
                 let shown = v1::RolloutCluster { name, stage, failed, unknown: failed, cause, ..Default::default() };
-                let mut cluster = Cluster { shown, stage: position, ..Cluster::default() };
+                let mut cluster = RolloutClusterEntry { shown, stage: position, ..RolloutClusterEntry::default() };
                 cluster.enter(if failed { State::Untouched } else { State::Checking });
                 clusters.push(cluster);
             }
         }
-        let touched = (0..clusters.len()).map(|ix| (ix, Cluster::default())).collect();
-        Self { head: Head { info, starts_paused, ..Head::default() }, stages, clusters, touched }
+        let touched = (0..clusters.len()).map(|ix| (ix, RolloutClusterEntry::default())).collect();
+        Self { head: RolloutHead { info, starts_paused, ..RolloutHead::default() }, stages, clusters, touched }
     }
 
     /// Takes the next entry of the log.
-    pub(crate) fn apply(&mut self, entry: &Entry) {
+    pub(crate) fn apply(&mut self, entry: &RolloutLogEntry) {
         fn put<T>(all: &mut Vec<T>, position: u32, new: T) {
             match all.get_mut(position as usize) {
                 Some(known) => *known = new,
@@ -276,9 +276,11 @@ impl Machine {
             }
         }
         match entry.part.clone() {
-            Some(Part::Head(head)) => self.head = head,
-            Some(Part::Stage(stage) | Part::StageWithChecks(stage)) => put(&mut self.stages, entry.position, stage),
-            Some(Part::Cluster(cluster)) => put(&mut self.clusters, entry.position, cluster),
+            Some(RolloutPart::Head(head)) => self.head = head,
+            Some(RolloutPart::Stage(stage) | RolloutPart::StageWithChecks(stage)) => {
+                put(&mut self.stages, entry.position, stage)
+            }
+            Some(RolloutPart::Cluster(cluster)) => put(&mut self.clusters, entry.position, cluster),
             None => {}
         }
     }
@@ -288,35 +290,39 @@ impl Machine {
     }
 
     /// Returns an entry for each part that has changed since the snapshot.
-    pub(super) fn entries(&mut self, before: &Snapshot, time: Timestamp) -> Vec<Entry> {
+    pub(super) fn entries(&mut self, before: &Snapshot, time: Timestamp) -> Vec<RolloutLogEntry> {
         let mut entries = Vec::new();
         for (ix, stage) in self.stages.iter().enumerate() {
             if before.stages.get(ix) != Some(stage) {
-                let part = if has_checks(stage) { Part::StageWithChecks } else { Part::Stage };
-                entries.push(Entry { time, position: ix as u32, part: Some(part(stage.clone())) });
+                let part = if has_checks(stage) { RolloutPart::StageWithChecks } else { RolloutPart::Stage };
+                entries.push(RolloutLogEntry { time, position: ix as u32, part: Some(part(stage.clone())) });
             }
         }
         entries.extend(self.cluster_entries(time));
         if self.head != before.head {
-            entries.push(Entry { time, position: 0, part: Some(Part::Head(self.head.clone())) });
+            entries.push(RolloutLogEntry { time, position: 0, part: Some(RolloutPart::Head(self.head.clone())) });
         }
         entries
     }
 
     /// Returns an entry for each cluster that has changed since the last call.
-    pub(super) fn cluster_entries(&mut self, time: Timestamp) -> Vec<Entry> {
+    pub(super) fn cluster_entries(&mut self, time: Timestamp) -> Vec<RolloutLogEntry> {
         let mut entries = Vec::new();
         for (ix, before) in std::mem::take(&mut self.touched) {
             let cluster = &self.clusters[ix];
             if *cluster != before {
-                entries.push(Entry { time, position: ix as u32, part: Some(Part::Cluster(cluster.clone())) });
+                entries.push(RolloutLogEntry {
+                    time,
+                    position: ix as u32,
+                    part: Some(RolloutPart::Cluster(cluster.clone())),
+                });
             }
         }
         entries
     }
 
     /// Every change of a cluster goes through this, so that the change gets into the log.
-    pub(super) fn cluster_mut(&mut self, ix: usize) -> &mut Cluster {
+    pub(super) fn cluster_mut(&mut self, ix: usize) -> &mut RolloutClusterEntry {
         self.touched.entry(ix).or_insert_with(|| self.clusters[ix].clone());
         &mut self.clusters[ix]
     }
@@ -328,7 +334,7 @@ impl Machine {
     }
 
     /// Returns the positions of those clusters of some stages that are `wanted`.
-    pub(super) fn find(&self, stages: Range<usize>, wanted: impl Fn(&Cluster) -> bool) -> Vec<usize> {
+    pub(super) fn find(&self, stages: Range<usize>, wanted: impl Fn(&RolloutClusterEntry) -> bool) -> Vec<usize> {
         self.members(stages).filter(|ix| wanted(&self.clusters[*ix])).collect()
     }
 
@@ -351,12 +357,12 @@ impl Machine {
     }
 
     pub(crate) fn has_ended(&self) -> bool {
-        self.head.phase() == Phase::Ended
+        self.head.phase() == RolloutPhase::Ended
     }
 
     /// Reports whether a run for this purpose has to be cancelled.
     pub(crate) fn cancels(&self, purpose: Purpose) -> bool {
-        self.head.phase() == Phase::GoingBack && purpose != Purpose::RollBack
+        self.head.phase() == RolloutPhase::GoingBack && purpose != Purpose::RollBack
     }
 
     /// Reports whether the run of a task may still start. The rollout can pause or fail while a task waits for an executor.
@@ -377,10 +383,10 @@ impl Machine {
     }
 }
 
-impl Head {
+impl RolloutHead {
     /// Reports whether the first dry runs are in progress, so that no cluster has been changed.
     pub(crate) fn is_checking(&self) -> bool {
-        self.phase() == Phase::Checking
+        self.phase() == RolloutPhase::Checking
     }
 }
 

@@ -13,10 +13,10 @@ use prost::Message as _;
 use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState as State, RolloutState, StageState};
 
 use super::{
-    Entry, Machine, Order, Purpose, Report,
-    notice::{Notice, Reader, may_have_notice},
-    outcome::{Left, Outcome, Preview},
-    state::{Cluster, Part, Phase},
+    Machine, Purpose, RolloutCommand, RolloutLogEntry, TaskReport,
+    notice::{Notice, NoticeReader, may_have_notice},
+    outcome::{ClusterChangeState, Preview, TaskOutcome},
+    state::{RolloutClusterEntry, RolloutPart, RolloutPhase},
 };
 
 const INTERRUPT: &str = "the job was cancelled";
@@ -33,7 +33,7 @@ struct Truth {
     /// Whether the version has ceased to run after the cluster had passed.
     is_broken: bool,
     /// Whether a task has found that the version does harm there, or that somebody has undone it.
-    has_shown_harm: bool,
+    has_shown_regression: bool,
     watched: u64,
     is_tested: bool,
     is_foreign: bool,
@@ -57,7 +57,7 @@ struct World {
     machine: Machine,
     /// Knows only the log, as another executor does.
     replica: Machine,
-    reader: Reader,
+    reader: NoticeReader,
     notices: Vec<Notice>,
     truths: Vec<Truth>,
     /// Whether the rollout has had another state since the last notice.
@@ -104,7 +104,7 @@ impl World {
             now,
             machine,
             replica,
-            reader: Reader::default(),
+            reader: NoticeReader::default(),
             notices: Vec::new(),
             truths,
             has_gone_on: false,
@@ -146,9 +146,9 @@ impl World {
             && short.iter().all(|ix| self.machine.clusters[*ix].shown.failed)
     }
 
-    fn logged(&mut self, entries: &[Entry]) {
+    fn logged(&mut self, entries: &[RolloutLogEntry]) {
         for entry in entries {
-            if let Some(Part::Stage(stage) | Part::StageWithChecks(stage)) = &entry.part
+            if let Some(RolloutPart::Stage(stage) | RolloutPart::StageWithChecks(stage)) = &entry.part
                 && stage.state() == StageState::Running
                 && self.replica.stages.get(entry.position as usize).is_some_and(|before| before.state != stage.state)
             {
@@ -158,8 +158,8 @@ impl World {
                     "no stage begins while an earlier one has no cluster that still runs the version",
                 );
             }
-            self.replica.apply(&Entry::decode(&*entry.encode_to_vec()).unwrap());
-            let is_active = |cluster: &&Cluster| {
+            self.replica.apply(&RolloutLogEntry::decode(&*entry.encode_to_vec()).unwrap());
+            let is_active = |cluster: &&RolloutClusterEntry| {
                 matches!(cluster.state(), State::Deploying | State::Soaking | State::Testing | State::Pruning)
             };
             let active: Vec<_> =
@@ -183,9 +183,9 @@ impl World {
             if machine.has_ended() { !info.busy } else { info.busy || waits },
             "it works, waits for a person, or has ended",
         );
-        let has_reason = self.is_aborted || self.truths.iter().any(|truth| truth.has_shown_harm);
+        let has_reason = self.is_aborted || self.truths.iter().any(|truth| truth.has_shown_regression);
         self.check(
-            machine.head.phase() != Phase::GoingBack || has_reason,
+            machine.head.phase() != RolloutPhase::GoingBack || has_reason,
             "only harm or a person takes the rollout back",
         );
         self.check(
@@ -223,7 +223,7 @@ impl World {
     }
 
     /// Checks what webhooks are told of a row of the log.
-    fn told(&mut self, entries: &[Entry]) {
+    fn told(&mut self, entries: &[RolloutLogEntry]) {
         let info = &self.machine.head.info;
         let stage = &self.machine.stages[self.machine.current()];
         if let Some(notice) = self.reader.take(entries) {
@@ -254,7 +254,7 @@ impl World {
         }
     }
 
-    fn order(&mut self, order: &Order, by: &str) -> bool {
+    fn order(&mut self, order: &RolloutCommand, by: &str) -> bool {
         let result = self.machine.order(order, by, self.now);
         self.logged(result.as_deref().unwrap_or_default());
         result.is_ok()
@@ -266,7 +266,7 @@ impl World {
         let is_stale = self.below(5) == 0;
         let digest = if is_stale { "stale".into() } else { self.machine.stages[stage].digest.clone() };
         let shown = self.machine.find(stage..stage + 1, |cluster| cluster.state() == State::Waiting);
-        if self.order(&Order::Approve { digest }, by) {
+        if self.order(&RolloutCommand::Approve { digest }, by) {
             self.check(
                 !is_stale && (by != "author" || !self.machine.settings(stage).separate_approver),
                 "the approval is valid",
@@ -283,15 +283,15 @@ impl World {
         let was_paused = before.head.info.state() == RolloutState::Paused;
         match self.below(4) {
             0 => {
-                self.order(&Order::Pause { reason: String::new() }, "");
+                self.order(&RolloutCommand::Pause { reason: String::new() }, "");
                 self.check(!self.machine.head.info.interrupted, "the pause of a person is no interrupt");
             }
             1 => {
-                self.order(&Order::Interrupt { reason: INTERRUPT.into() }, "");
+                self.order(&RolloutCommand::Interrupt { reason: INTERRUPT.into() }, "");
                 self.check(!was_paused || self.machine == before, "an interrupt hides no other pause");
             }
             _ => {
-                let is_accepted = self.order(&Order::ResumeIfInterrupted, "");
+                let is_accepted = self.order(&RolloutCommand::ResumeIfInterrupted, "");
                 let has_gone_on = !self.machine.head.info.message.ends_with(INTERRUPT);
                 self.check(is_accepted && has_gone_on, "a repeated command goes on after an interrupt");
                 let was_interrupted = before.head.info.message.ends_with(INTERRUPT);
@@ -328,10 +328,10 @@ impl World {
                 let later = machine.find(stage + 1..machine.stages.len(), |cluster| {
                     matches!(cluster.state(), State::Passed | State::Deployed)
                 });
-                let is_in_order = later.is_empty() || truth.has_shown_harm || !truth.is_ready;
+                let is_in_order = later.is_empty() || truth.has_shown_regression || !truth.is_ready;
                 self.check(is_in_order && !self.has_pruned, "later stages have gone back, and nothing is pruned");
                 self.check(
-                    !truth.is_ready || truth.has_shown_harm || machine.head.phase() == Phase::GoingBack,
+                    !truth.is_ready || truth.has_shown_regression || machine.head.phase() == RolloutPhase::GoingBack,
                     "a cluster that has the version goes back by itself only for its own harm",
                 );
             }
@@ -349,31 +349,33 @@ impl World {
         let is_reviewed = self.machine.is_reviewed(self.machine.clusters[ix].stage as usize);
         let trouble = (self.below(self.luck as usize) == 0).then(|| self.below(6));
         let seconds = self.below(15) as u64;
-        let mut left = [Left::Untouched, Left::RolledBack, Left::Changed][self.below(3)];
+        let mut left =
+            [ClusterChangeState::Untouched, ClusterChangeState::RolledBack, ClusterChangeState::Changed][self.below(3)];
         let truth = &mut self.truths[ix];
-        if truth.had_version && left == Left::RolledBack {
-            left = Left::Untouched;
+        if truth.had_version && left == ClusterChangeState::RolledBack {
+            left = ClusterChangeState::Untouched;
         }
         let outcome = if truth.running != Some(task) {
             match trouble {
-                _ if !self.machine.may_start(purpose) => Outcome::Interrupted(Left::Untouched),
-                Some(0) => Outcome::Denied("denied".into()),
-                Some(1) if seconds.is_multiple_of(3) => Outcome::UnknownOwnRun("old store".into()),
-                Some(1) => Outcome::Superseded("foreign".into()),
+                _ if !self.machine.may_start(purpose) => TaskOutcome::Interrupted(ClusterChangeState::Untouched),
+                Some(0) => TaskOutcome::Denied("denied".into()),
+                Some(1) if seconds.is_multiple_of(3) => TaskOutcome::UnknownOwnRun("old store".into()),
+                Some(1) => TaskOutcome::Superseded("foreign".into()),
                 _ if state == State::Deploying && is_reviewed && truth.checked != Some(truth.edits) => {
-                    Outcome::Outdated
+                    TaskOutcome::Outdated
                 }
                 _ => {
                     truth.running = Some(task);
                     self.starts(ix);
-                    Outcome::Running { waits_for: "a pod".into() }
+                    TaskOutcome::Running { waits_for: "a pod".into() }
                 }
             }
         } else {
             match (state, trouble) {
                 (State::Deploying, _) => {
                     truth.is_ready = trouble.is_none();
-                    truth.has_changes = !truth.had_version && (trouble.is_none() || left == Left::Changed);
+                    truth.has_changes =
+                        !truth.had_version && (trouble.is_none() || left == ClusterChangeState::Changed);
                     truth.watched = 0;
                     truth.is_tested = false;
                     truth.is_broken = false;
@@ -381,7 +383,7 @@ impl World {
                 (State::RollingBack, _) => {
                     truth.is_ready = false;
                     truth.has_changes = !truth.had_version && trouble.is_some();
-                    left = Left::Changed;
+                    left = ClusterChangeState::Changed;
                 }
                 (State::Soaking, None) => truth.watched += seconds,
                 (State::Testing, None) => truth.is_tested = true,
@@ -389,10 +391,10 @@ impl World {
                     truth.checked = Some(truth.edits);
                     truth.has_failed_with_it = false;
                 }
-                _ => left = Left::Untouched,
+                _ => left = ClusterChangeState::Untouched,
             }
             match (state, trouble) {
-                (State::Checking, None | Some(5)) => Outcome::Checked(Preview {
+                (State::Checking, None | Some(5)) => TaskOutcome::Checked(Preview {
                     digest: truth.edits.to_string(),
                     removals: ix as u32 % 2,
                     has_version: truth.had_version && trouble.is_none(),
@@ -401,31 +403,31 @@ impl World {
                     is_unknown: trouble.is_some() && seconds.is_multiple_of(2),
                     ..Preview::default()
                 }),
-                (State::Soaking, None) => Outcome::Watched {
+                (State::Soaking, None) => TaskOutcome::Watched {
                     soaked: Duration::from_secs(truth.watched),
                     counters: Default::default(),
                     warning: String::new(),
                 },
-                (State::RollingBack, None) if truth.had_version => Outcome::NothingToRevert,
-                (State::Deploying, None) if truth.had_version => Outcome::Unchanged,
+                (State::RollingBack, None) if truth.had_version => TaskOutcome::NothingToRevert,
+                (State::Deploying, None) if truth.had_version => TaskOutcome::Unchanged,
                 (State::Passed, None) if truth.is_broken && seconds.is_multiple_of(2) => {
-                    Outcome::Failed("crashed".into(), left)
+                    TaskOutcome::Failed("crashed".into(), left)
                 }
-                (State::Passed, None) if truth.is_broken => Outcome::Unknown("scaled to zero".into(), left),
-                (_, None) => Outcome::Done,
-                (_, Some(0 | 1)) => Outcome::Interrupted(left),
-                (State::Checking, _) | (_, Some(2)) => Outcome::Unknown("down".into(), left),
-                _ => Outcome::Failed("failed".into(), left),
+                (State::Passed, None) if truth.is_broken => TaskOutcome::Unknown("scaled to zero".into(), left),
+                (_, None) => TaskOutcome::Done,
+                (_, Some(0 | 1)) => TaskOutcome::Interrupted(left),
+                (State::Checking, _) | (_, Some(2)) => TaskOutcome::Unknown("down".into(), left),
+                _ => TaskOutcome::Failed("failed".into(), left),
             }
         };
-        self.truths[ix].is_foreign |= matches!(outcome, Outcome::Superseded(_) | Outcome::UnknownOwnRun(_));
+        self.truths[ix].is_foreign |= matches!(outcome, TaskOutcome::Superseded(_) | TaskOutcome::UnknownOwnRun(_));
         let judges_version = matches!(purpose, Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck);
-        let is_harm = judges_version && matches!(outcome, Outcome::Failed(..));
-        self.truths[ix].has_failed_with_it |= is_harm;
-        self.truths[ix].has_shown_harm |= is_harm || matches!(outcome, Outcome::Superseded(_));
+        let is_regression = judges_version && matches!(outcome, TaskOutcome::Failed(..));
+        self.truths[ix].has_failed_with_it |= is_regression;
+        self.truths[ix].has_shown_regression |= is_regression || matches!(outcome, TaskOutcome::Superseded(_));
         self.now += Duration::from_secs(seconds);
         let run_id = if self.truths[ix].running == Some(task) { task.to_string() } else { String::new() };
-        let report = Report { cluster: ix, task, run_id, outcome, notes: None, checks: Vec::new() };
+        let report = TaskReport { cluster: ix, task, run_id, outcome, notes: None, checks: Vec::new() };
         let entries = self.machine.report(&report, self.now);
         let repeated = if seconds == 1 { self.machine.report(&report, self.now) } else { Vec::new() };
         self.check(repeated.is_empty(), "a repeated report changes nothing");
@@ -444,7 +446,7 @@ impl World {
                     self.machine.clusters[ix].state() == State::Passed && !self.machine.head.has_begun_rechecks;
                 self.truths[ix].is_broken |= can_break && self.below(2) == 0;
             }
-            2 | 3 => _ = self.order(&Order::Resume(failed), ""),
+            2 | 3 => _ = self.order(&RolloutCommand::Resume(failed), ""),
             4..7 => self.approve(),
             _ => self.work(),
         }
@@ -452,9 +454,9 @@ impl World {
 
     fn abort(mut self) {
         let keeps = self.below(4) == 0;
-        let stays = keeps || self.machine.head.phase() == Phase::Pruning;
+        let stays = keeps || self.machine.head.phase() == RolloutPhase::Pruning;
         self.is_aborted = true;
-        let is_accepted = self.order(&Order::Abort { reason: String::new(), keeps }, "");
+        let is_accepted = self.order(&RolloutCommand::Abort { reason: String::new(), keeps }, "");
         for _ in 0..1_000 {
             if self.machine.head.info.busy {
                 self.work();
@@ -462,10 +464,11 @@ impl World {
         }
         if self.machine.head.info.state() == RolloutState::Paused {
             self.check(!self.machine.stuck().is_empty(), "an abort pauses only for a cluster that has not gone back");
-            self.order(&Order::Resume(FailedClusters::Skip), "");
+            self.order(&RolloutCommand::Resume(FailedClusters::Skip), "");
         }
         self.check(is_accepted && self.machine.head.info.state() == RolloutState::Aborted, "an abort ends it");
-        let is_named = |cluster: &Cluster| matches!(cluster.state(), State::NotRolledBack | State::Superseded);
+        let is_named =
+            |cluster: &RolloutClusterEntry| matches!(cluster.state(), State::NotRolledBack | State::Superseded);
         let mut all = self.truths.iter().zip(&self.machine.clusters);
         self.check(stays || all.all(|(truth, cluster)| !truth.has_changes || is_named(cluster)), "an abort rolls back");
     }
@@ -513,7 +516,7 @@ fn only_a_rollout_with_checks_has_a_log_that_a56267d_cannot_read() {
         #[prost(bytes, optional, tag = "5")]
         cluster: Option<Vec<u8>>,
     }
-    let is_known = |entry: &Entry| {
+    let is_known = |entry: &RolloutLogEntry| {
         let EntryOfRelease { head, stage, cluster } = EntryOfRelease::decode(&*entry.encode_to_vec()).unwrap();
         head.or(stage).or(cluster).is_some()
     };

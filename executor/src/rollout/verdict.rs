@@ -2,20 +2,20 @@
 
 use switchyard_proto::v1;
 
-use super::state::{Cluster, Machine, only};
+use super::state::{Machine, RolloutClusterEntry, only};
 
 /// Why a stage cannot go on.
-pub(super) struct Stop {
+pub(super) struct StageStop {
     pub(super) stage: usize,
     /// A sentence that names the clusters.
     pub(super) why: String,
     /// Whether the harm that the version has done would stop the stage by itself. Nothing else starts a rollback.
-    pub(super) is_harm: bool,
+    pub(super) is_regression: bool,
 }
 
 impl Machine {
     /// Returns why a stage cannot go on: more of its clusters have failed than it allows, or none is left that could pass.
-    pub(super) fn stop_of(&self, stage: usize, has_failed: impl Fn(&Cluster) -> bool) -> Option<Stop> {
+    pub(super) fn stop_of(&self, stage: usize, has_failed: impl Fn(&RolloutClusterEntry) -> bool) -> Option<StageStop> {
         let failed = self.find(only(stage), &has_failed);
         if failed.is_empty() {
             return None;
@@ -33,9 +33,9 @@ impl Machine {
         } else {
             "needs one cluster that passes".into()
         };
-        let with_harm = failed.iter().filter(|ix| self.clusters[**ix].shows_harm()).count();
+        let with_regression = failed.iter().filter(|ix| self.clusters[**ix].shows_regression()).count();
         let why = format!("{}, and stage {name} {rule}", self.failures(failed).join(", "));
-        Some(Stop { stage, why, is_harm: is_too_many(with_harm) })
+        Some(StageStop { stage, why, is_regression: is_too_many(with_regression) })
     }
 
     /// Names the clusters of a stage whose dry run had a query refused. `max_failures` does not cover that: the query is likely to be
@@ -47,9 +47,9 @@ impl Machine {
     }
 
     /// Returns why a stage before the current one no longer counts as passed. Harm comes first, since it may start a rollback.
-    pub(super) fn stop_of_earlier_stage(&self) -> Option<Stop> {
-        let stops = (0..self.current()).filter_map(|stage| self.stop_of(stage, Cluster::counts_as_failed));
-        stops.min_by_key(|stop| !stop.is_harm)
+    pub(super) fn stop_of_earlier_stage(&self) -> Option<StageStop> {
+        let stops = (0..self.current()).filter_map(|stage| self.stop_of(stage, RolloutClusterEntry::counts_as_failed));
+        stops.min_by_key(|stop| !stop.is_regression)
     }
 
     /// Returns the sentences that name these failed clusters.

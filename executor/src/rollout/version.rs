@@ -28,10 +28,10 @@ const REPLICAS: &str = "spec.replicas";
 type Digest = [u8; 32];
 
 /// The objects of a plan, by kind and name.
-pub(crate) struct Version(HashMap<(String, String), Vec<Applied>>);
+pub(crate) struct PlanObjects(HashMap<(String, String), Vec<AppliedVersion>>);
 
 /// What has to be known of an object to tell whether it was undone. Former objects are not kept, since a thousand clusters may soak.
-pub(crate) struct Applied {
+pub(crate) struct AppliedVersion {
     group: String,
     namespace: String,
     manifest: Bytes,
@@ -61,7 +61,7 @@ pub(crate) enum Comparison {
     Undone(String),
 }
 
-impl Version {
+impl PlanObjects {
     /// `formers` are the objects before the run, as JSON.
     pub(crate) fn new(plan: &Plan, formers: &HashMap<StepIx, Bytes>) -> Self {
         let manager = ownership::manager(&plan.design.id);
@@ -70,7 +70,7 @@ impl Version {
         for (ix, step) in plan.steps.iter_enumerated() {
             let Some(object) = step.first().object() else { continue };
             let former = formers.get(&ix).and_then(|json| serde_json::from_slice(json).ok());
-            let mut applied = Applied::new(object.manifest.clone(), former.as_ref(), &manager);
+            let mut applied = AppliedVersion::new(object.manifest.clone(), former.as_ref(), &manager);
             applied.namespace = plan.namespace_of(object).to_owned();
             applied.may_be_shared = shares;
             all.entry((object.head.kind.clone(), object.head.metadata.name.clone())).or_default().push(applied);
@@ -79,7 +79,7 @@ impl Version {
     }
 
     /// `namespace` is empty for a cluster-scoped object.
-    pub(crate) fn find(&self, api_version: &str, kind: &str, namespace: &str, name: &str) -> Option<&Applied> {
+    pub(crate) fn find(&self, api_version: &str, kind: &str, namespace: &str, name: &str) -> Option<&AppliedVersion> {
         let namesakes = self.0.get(&(kind.to_owned(), name.to_owned()))?;
         namesakes.iter().find(|applied| {
             applied.group == group(api_version) && (namespace.is_empty() || applied.namespace == namespace)
@@ -87,7 +87,7 @@ impl Version {
     }
 }
 
-impl Applied {
+impl AppliedVersion {
     fn new(manifest: Bytes, former: Option<&Value>, manager: &str) -> Self {
         let planned: Value = serde_json::from_slice(&manifest).unwrap_or_default();
         // The values of a Secret are stored in `data`, also if the managed fields name them in `stringData`.
@@ -121,7 +121,7 @@ impl Applied {
         let policy = Policy::of(&self.manifest);
         let ours = managed_fields::applied_by(live, &self.manager).and_then(|entry| entry.fields());
         let is_create_only =
-            policy.is_create_only || (fields::create_only_mark(live).is_some() && !fields::is_paused(live));
+            policy.is_create_only || (fields::create_only_marker(live).is_some() && !fields::is_paused(live));
         let is_shared = self.may_be_shared && ours.is_none_or(|ours| member::get(ours, "spec").is_none());
         if is_create_only || is_shared {
             return Comparison::AsApplied;
@@ -220,7 +220,7 @@ mod tests {
     }
 
     fn compare(planned: &Value, former: Option<&Value>, live: &Value) -> Comparison {
-        Applied::new(planned.to_string().into(), former, US).compare(live)
+        AppliedVersion::new(planned.to_string().into(), former, US).compare(live)
     }
 
     #[test]

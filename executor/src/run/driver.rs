@@ -33,20 +33,23 @@ use tracing::{Instrument, Span};
 
 use self::{
     cut_short::CutShort,
-    progress::{Phase, Wait},
+    progress::{UnitActivity, UnitWait},
     roll_back::{Errand, Passes},
 };
 use crate::{
-    actions::{Actions, Attempt, Moment, Need, Needs, Order, Progress, Search, Update},
-    kubernetes::objects::lease::Inventory,
+    actions::{
+        Actions, AttemptRequest, AttemptResult, LeftOverResults, Moment, Needs, PrerequisiteOutcome, ProgressReporter,
+        Update,
+    },
+    kubernetes::objects::lease::KindInventory,
     plan::{
         Plan,
-        outcome::{Standing, UnitOutcome},
+        outcome::{PredecessorState, UnitOutcome},
         removal::OwnRights,
         target::{ClusterIx, Clusters, StepIx, Target, Targets},
     },
     policy::{
-        deployment::Left,
+        deployment::RemainingObjects,
         responses::{
             classify::Verdict,
             failure::{Failure, Reason},
@@ -55,10 +58,10 @@ use crate::{
     },
     run::{
         journal::Journal,
-        limit::{Answer, Limit},
-        report::{Account, Finished, UnitEnd},
+        limit::{Limit, ResponseSample},
+        report::{Finished, RunReport, UnitEnd},
         resume::{self, Lanes},
-        schedule::{Command, End, Ending, Event, Schedule},
+        schedule::{AttemptOutcome, Command, Schedule, ScheduleEvent, StepOutcome},
         verdict,
     },
     telemetry::{errors, metrics},
@@ -79,19 +82,19 @@ pub(crate) struct RunEnding {
     pub(crate) verdict: v1::Verdict,
     /// Whether nothing of the design can be left besides the plan's own objects.
     pub(crate) none_left: bool,
-    pub(crate) left: Left,
+    pub(crate) left: RemainingObjects,
     pub(crate) states: Clusters<v1::DeploymentState>,
     /// The steps that an adapter was called for, and whether only its word shows that they have succeeded.
     pub(crate) adapter_calls: Clusters<Vec<(StepIx, bool)>>,
     /// What the Leases should record, by the names of their clusters.
-    pub(crate) inventories: BTreeMap<String, Inventory>,
+    pub(crate) inventories: BTreeMap<String, KindInventory>,
 }
 
 /// Takes the run of `account` to its end, from where earlier owners have left it, and reports every event, the summary last.
 /// `before_summary` is called with the result when all work is done, and completes before the summary is written, so clients that
 /// have read the summary can rely on it. It returns warnings for the summary.
 pub(crate) async fn run<F: Actions>(
-    account: Account,
+    account: RunReport,
     actions: Arc<F>,
     limits: Clusters<Limit>,
     mut controls: mpsc::Receiver<Control>,
@@ -119,9 +122,9 @@ pub(crate) async fn run<F: Actions>(
         driver.search(driver.actions.clone().before_steps(driver.stop.clone()), &mut controls, journal).await;
     }
     if driver.cancelled.is_cancelled() {
-        driver.feed(Event::Cancel);
+        driver.feed(ScheduleEvent::Cancel);
     }
-    driver.feed(Event::Begin);
+    driver.feed(ScheduleEvent::Begin);
     drive(&mut driver, &mut updated, &mut controls, journal).await;
     driver.last_look(&mut updated, &mut controls, journal).await;
     if let Some(failed) = driver.account.cause_of_rollback(driver.schedule.failed()) {
@@ -235,35 +238,35 @@ async fn sleep_until(timer: Option<&Reverse<Timer>>) {
 type Timer = (Instant, StepIx, Target);
 
 /// A unit, from its first attempt to its end.
-struct Unit {
+struct RunningUnit {
     started: Instant,
     /// Whether an attempt may have taken effect although its response was lost.
     lost: bool,
-    wait: Wait,
+    wait: UnitWait,
     /// Its result, if it ended now.
     end: UnitEnd,
 }
 
-impl Unit {
+impl RunningUnit {
     fn new(started: Instant) -> Self {
-        Self { started, lost: false, wait: Wait::new(started), end: UnitEnd::default() }
+        Self { started, lost: false, wait: UnitWait::new(started), end: UnitEnd::default() }
     }
 }
 
 /// Kind of work on a unit.
 #[derive(Clone, Copy)]
-enum Work {
+enum UnitWorkKind {
     Preparation,
     Attempt,
 }
 
 /// Work on a unit and its result, which is `None` after a panic.
-type AtWork = (StepIx, Target, Work, Option<Worked>);
+type AtWork = (StepIx, Target, UnitWorkKind, Option<Worked>);
 
 /// Result of work on a unit.
 struct Worked {
     /// `None` for a preparation.
-    attempt: Option<Attempt>,
+    attempt: Option<AttemptResult>,
     /// Start of the work.
     began: Instant,
     /// Results for charts that the unit needs, or no longer needs.
@@ -285,7 +288,7 @@ enum Stage {
 struct Driver<F> {
     plan: Arc<Plan>,
     actions: Arc<F>,
-    account: Account,
+    account: RunReport,
     /// Sender for the progress of work in flight.
     updates: mpsc::UnboundedSender<Update>,
     schedule: Schedule,
@@ -294,9 +297,9 @@ struct Driver<F> {
     /// for both sides, and nothing moves between threads.
     at_work: Together<AtWork>,
     timers: BinaryHeap<Reverse<Timer>>,
-    units: HashMap<(StepIx, Target), Unit>,
+    units: HashMap<(StepIx, Target), RunningUnit>,
     /// Units whose charts are being installed.
-    preparing: HashMap<(StepIx, Target), Wait>,
+    preparing: HashMap<(StepIx, Target), UnitWait>,
     /// When each object that the last look waits for was last reported.
     recovering: HashMap<(StepIx, ClusterIx), Instant>,
     /// Stops preparations, and interrupts the waits of attempts.
@@ -310,7 +313,7 @@ struct Driver<F> {
     stage: Stage,
     passes: Passes,
     /// How each step was reverted, while its result waits for the readiness of what was restored.
-    reverted: HashMap<StepIx, Ending>,
+    reverted: HashMap<StepIx, StepOutcome>,
     finished: bool,
 }
 
@@ -318,7 +321,7 @@ impl<F: Actions> Driver<F> {
     fn new(
         actions: Arc<F>,
         limits: Clusters<Limit>,
-        mut account: Account,
+        mut account: RunReport,
         updates: mpsc::UnboundedSender<Update>,
         own: &OwnRights,
     ) -> Self {
@@ -358,10 +361,10 @@ impl<F: Actions> Driver<F> {
     }
 
     /// Passes an event to the schedule and executes its commands.
-    fn feed(&mut self, event: Event) {
+    fn feed(&mut self, event: ScheduleEvent) {
         let now = Instant::now();
         let left = match &event {
-            Event::Written { target, .. } | Event::Ended { target, .. } => Some(*target),
+            ScheduleEvent::Written { target, .. } | ScheduleEvent::Ended { target, .. } => Some(*target),
             _ => None,
         };
         let commands = self.schedule.handle(event, now.into_std());
@@ -375,12 +378,18 @@ impl<F: Actions> Driver<F> {
         for command in commands {
             match command {
                 Command::Prepare { step, target } => self.prepare(step, target),
-                Command::Start { step, target, attempt, answer_deadline, deadline } => {
-                    self.start(step, target, attempt, Instant::from_std(answer_deadline), Instant::from_std(deadline));
+                Command::Start { step, target, attempt, response_deadline, deadline } => {
+                    self.start(
+                        step,
+                        target,
+                        attempt,
+                        Instant::from_std(response_deadline),
+                        Instant::from_std(deadline),
+                    );
                 }
                 Command::Pause { step, target, until } => {
                     self.timers.push(Reverse((Instant::from_std(until), step, target)));
-                    self.enter(step, target, Phase::Paused);
+                    self.enter(step, target, UnitActivity::Paused);
                 }
                 Command::Keep { step, target, by } => self.keep(step, target, by),
                 Command::Conclude { step, target, outcome } => self.conclude(step, target, outcome),
@@ -388,7 +397,7 @@ impl<F: Actions> Driver<F> {
                     self.step_reverted(step, ending)
                 }
                 Command::Settle { step, ending, would_be_withheld } => {
-                    if let Ending::Withheld(_) = ending {
+                    if let StepOutcome::Withheld(_) = ending {
                         withheld(&*self.actions, &self.plan, step);
                     }
                     self.account.step_ended(step, ending, would_be_withheld);
@@ -405,7 +414,7 @@ impl<F: Actions> Driver<F> {
         }
     }
 
-    fn control(&mut self, control: Control) -> Option<Event> {
+    fn control(&mut self, control: Control) -> Option<ScheduleEvent> {
         match control {
             // A rollback that is cut short would leave the design in a state that nobody asked for.
             Control::Cancel { .. } if matches!(self.stage, Stage::Checking | Stage::Restoring | Stage::Deleting) => {
@@ -424,13 +433,13 @@ impl<F: Actions> Driver<F> {
         }
         self.cancelled.cancel();
         self.stop.cancel();
-        Some(Event::Cancel)
+        Some(ScheduleEvent::Cancel)
     }
 
     /// Waits for work on the objects that the plan no longer has, and reports its result.
     async fn search(
         &mut self,
-        search: impl Future<Output = Search>,
+        search: impl Future<Output = LeftOverResults>,
         controls: &mut mpsc::Receiver<Control>,
         journal: &Journal,
     ) {
@@ -449,47 +458,47 @@ impl<F: Actions> Driver<F> {
         }
     }
 
-    fn update(&mut self, update: Update) -> Option<Event> {
+    fn update(&mut self, update: Update) -> Option<ScheduleEvent> {
         match update {
             Update::Written { step, target } => {
-                self.enter(step, target, Phase::Written);
-                Some(Event::Written { step, target })
+                self.enter(step, target, UnitActivity::Written);
+                Some(ScheduleEvent::Written { step, target })
             }
             Update::Waiting { step, target, ready } => {
-                self.enter(step, target, Phase::Waiting(ready));
+                self.enter(step, target, UnitActivity::Waiting(ready));
                 None
             }
             Update::Output(output) => {
                 self.account.output(*output);
                 None
             }
-            Update::Recovering(relapse) => {
-                self.recovering(relapse);
+            Update::Recovering(lost_readiness) => {
+                self.recovering(lost_readiness);
                 None
             }
-            Update::NoLongerReady(relapse) if self.stage == Stage::Forward => {
-                self.account.no_longer_ready(relapse);
+            Update::NoLongerReady(lost_readiness) if self.stage == Stage::Forward => {
+                self.account.no_longer_ready(lost_readiness);
                 None
             }
-            Update::NoLongerReady(relapse) => {
-                self.account.not_ready_after_rollback(relapse);
+            Update::NoLongerReady(lost_readiness) => {
+                self.account.not_ready_after_rollback(lost_readiness);
                 None
             }
         }
     }
 
-    fn woken(&mut self) -> Event {
+    fn woken(&mut self) -> ScheduleEvent {
         let Reverse((_, step, target)) = self.timers.pop().expect("a timer rang");
-        Event::Woken { step, target }
+        ScheduleEvent::Woken { step, target }
     }
 
     fn prepare(&mut self, step: StepIx, target: Target) {
         let began = Instant::now();
         let span = self.account.began(step);
-        self.preparing.insert((step, target), Wait::new(began));
+        self.preparing.insert((step, target), UnitWait::new(began));
         if self.account.earlier.charts.contains_key(&(step, target)) {
             let done = Worked { attempt: None, began, needs: Vec::new(), call: None };
-            return self.work(step, target, Work::Preparation, std::future::ready(done));
+            return self.work(step, target, UnitWorkKind::Preparation, std::future::ready(done));
         }
         let preparation = self.actions.clone().prepare(step, target, self.stop.clone());
         let cut_short = self.cut_short(step, target);
@@ -501,10 +510,10 @@ impl<F: Actions> Driver<F> {
             };
             Worked { attempt: None, began, needs, call: None }
         };
-        self.work(step, target, Work::Preparation, work.instrument(span));
+        self.work(step, target, UnitWorkKind::Preparation, work.instrument(span));
     }
 
-    fn start(&mut self, step: StepIx, target: Target, attempt: u32, answer_deadline: Instant, deadline: Instant) {
+    fn start(&mut self, step: StepIx, target: Target, attempt: u32, response_deadline: Instant, deadline: Instant) {
         let now = Instant::now();
         let Some(errand) = self.errand(step, target) else { return self.pass_over(step, target) };
         let span = match errand {
@@ -513,19 +522,20 @@ impl<F: Actions> Driver<F> {
             Errand::Revert => self.account.span_of_rollback("roll back", step, target),
             Errand::AwaitRestored => self.account.span_of_rollback("wait for restored", step, target),
         };
-        let unit = self.units.entry((step, target)).or_insert_with(|| Unit::new(now));
+        let unit = self.units.entry((step, target)).or_insert_with(|| RunningUnit::new(now));
         // No attempt of a dry run takes effect, so a lost response casts no doubt on the result of the next one.
         let may_have_written = unit.lost && !self.plan.dry_run;
         let lost_since = may_have_written.then_some(unit.started);
         unit.wait.attempt(attempt);
         unit.end.span = (self.stage != Stage::Forward).then(|| span.clone());
-        let progress = Progress { step, target, updates: self.updates.clone() };
+        let progress = ProgressReporter { step, target, updates: self.updates.clone() };
         let without = self.without(step, target);
         // A failure elsewhere must not start a rollback while a migration is running.
         let is_hook = self.stage == Stage::Forward && self.plan.steps[step].is_hook();
         let stop = if is_hook { self.cancelled.clone() } else { self.stop.clone() };
         let ended = progress.clone();
-        let order = Order { step, target, attempt, lost_since, answer_deadline, deadline, without, progress, stop };
+        let order =
+            AttemptRequest { step, target, attempt, lost_since, response_deadline, deadline, without, progress, stop };
         let actions = self.actions.clone();
         let cut_short = self.cut_short(step, target);
         let clears_up = errand == Errand::Attempt && !self.account.earlier.charts.contains_key(&(step, target));
@@ -555,33 +565,40 @@ impl<F: Actions> Driver<F> {
             };
             Worked { attempt: Some(attempt), began: now, needs, call }
         };
-        self.work(step, target, Work::Attempt, work.instrument(span));
+        self.work(step, target, UnitWorkKind::Attempt, work.instrument(span));
     }
 
     fn cut_short(&self, step: StepIx, target: Target) -> CutShort {
         CutShort { abandoned: self.abandoned.clone(), plan: self.plan.clone(), step, target }
     }
 
-    fn work(&mut self, step: StepIx, target: Target, work: Work, doing: impl Future<Output = Worked> + Send + 'static) {
+    fn work(
+        &mut self,
+        step: StepIx,
+        target: Target,
+        work: UnitWorkKind,
+        doing: impl Future<Output = Worked> + Send + 'static,
+    ) {
         // A panic fails this unit only.
         let doing = AssertUnwindSafe(doing).catch_unwind();
         self.at_work.push(doing.map(move |worked| (step, target, work, worked.ok())).boxed());
     }
 
     /// Returns the steps that had to end before this one and did not succeed on this target.
-    fn without(&self, step: StepIx, target: Target) -> Vec<(StepIx, Standing)> {
-        let standings = self.plan.steps[step].before().map(|before| (before, self.schedule.standing(before, target)));
-        standings.filter(|(_, standing)| *standing != Standing::Sound).collect()
+    fn without(&self, step: StepIx, target: Target) -> Vec<(StepIx, PredecessorState)> {
+        let states =
+            self.plan.steps[step].before().map(|before| (before, self.schedule.predecessor_state(before, target)));
+        states.filter(|(_, state)| *state != PredecessorState::Sound).collect()
     }
 
-    fn worked(&mut self, (step, target, work, worked): AtWork) -> Event {
+    fn worked(&mut self, (step, target, work, worked): AtWork) -> ScheduleEvent {
         let Worked { attempt, began, needs, call } = worked.unwrap_or_else(|| self.panicked(step, target, work));
         if self.stage == Stage::Forward {
             self.account.needed(step, target, needs);
         }
         let Some(attempt) = attempt else {
             self.preparing.remove(&(step, target));
-            return Event::Prepared { step, target };
+            return ScheduleEvent::Prepared { step, target };
         };
         self.adapt(target, &attempt, began);
         if self.stage == Stage::Forward && self.plan.rolls_back() && attempt.may_have_changed() {
@@ -603,26 +620,30 @@ impl<F: Actions> Driver<F> {
         unit.end.call = call;
         unit.end.changed = unit.end.changed.or(attempt.changed);
         let (last, end) = match attempt.result {
-            Ok(done) => (Ok(done), if holds_back { End::NotReady } else { End::Succeeded }),
-            Err(Verdict::Refused(failure)) => (Err(failure), End::Failed),
-            Err(Verdict::Unknown(failure)) => (Err(failure), End::Indeterminate),
-            Err(Verdict::Again { failure, after, patience, lost }) => {
+            Ok(done) => (Ok(done), if holds_back { AttemptOutcome::NotReady } else { AttemptOutcome::Succeeded }),
+            Err(Verdict::Refused(failure)) => (Err(failure), AttemptOutcome::Failed),
+            Err(Verdict::Unknown(failure)) => (Err(failure), AttemptOutcome::Indeterminate),
+            Err(Verdict::Again { failure, after, retry_policy, lost }) => {
                 unit.lost |= lost;
                 metrics::attempt_repeated(failure.reason.as_str());
-                (Err(failure), End::Again { after, patience, lost })
+                (Err(failure), AttemptOutcome::Again { after, retry_policy, lost })
             }
         };
         unit.end.last = Some(last);
-        Event::Ended { step, target, end }
+        ScheduleEvent::Ended { step, target, end }
     }
 
     /// Returns the result for work that panicked. The panic's message is in the log only, since it may contain secrets.
-    fn panicked(&self, step: StepIx, target: Target, work: Work) -> Worked {
+    fn panicked(&self, step: StepIx, target: Target, work: UnitWorkKind) -> Worked {
         let failure = |what| Failure::new(Reason::Internal, format!("internal error while working on {what}"));
         let (attempt, needs) = match work {
-            Work::Attempt => (Some(Attempt::ended(Verdict::Refused(failure("this component")))), Vec::new()),
-            Work::Preparation => {
-                let need = |&cluster| Need::failed(cluster, UnitOutcome::Failed, failure("this component's chart"));
+            UnitWorkKind::Attempt => {
+                (Some(AttemptResult::ended(Verdict::Refused(failure("this component")))), Vec::new())
+            }
+            UnitWorkKind::Preparation => {
+                let need = |&cluster| {
+                    PrerequisiteOutcome::failed(cluster, UnitOutcome::Failed, failure("this component's chart"))
+                };
                 (None, self.plan.clusters_of(step, &target).iter().map(need).collect())
             }
         };
@@ -630,23 +651,24 @@ impl<F: Actions> Driver<F> {
     }
 
     /// Adapts the target's limit to the result of an attempt that began at `began`.
-    fn adapt(&mut self, target: Target, attempt: &Attempt, began: Instant) {
+    fn adapt(&mut self, target: Target, attempt: &AttemptResult, began: Instant) {
         let limit = &self.limits[target];
-        limit.answered(match &attempt.result {
+        limit.record_response(match &attempt.result {
             Err(Verdict::Again { failure, .. }) if failure.reason.is_overload() => {
-                Answer::Overloaded { asked: began.into_std() }
+                ResponseSample::Overloaded { asked: began.into_std() }
             }
-            _ => Answer::Served { took: attempt.took, full: self.schedule.is_full(target) },
+            _ => ResponseSample::Served { took: attempt.took, full: self.schedule.is_full(target) },
         });
         // Other runs on the same server may have started or ended meanwhile.
         let bound = limit.bound();
         if bound != self.schedule.limit(target) {
-            self.feed(Event::Limit { target, limit: bound });
+            self.feed(ScheduleEvent::Limit { target, limit: bound });
         }
     }
 
     fn conclude(&mut self, step: StepIx, target: Target, outcome: UnitOutcome) {
-        let unit = self.units.remove(&(step, target)).map(|it| UnitEnd { elapsed: it.started.elapsed(), ..it.end });
+        let unit =
+            self.units.remove(&(step, target)).map(|unit| UnitEnd { elapsed: unit.started.elapsed(), ..unit.end });
         if outcome != UnitOutcome::Succeeded && (self.plan.undeploys() || self.stage == Stage::Deleting) {
             self.actions.not_removed(step, target, unit.as_ref().and_then(|unit| unit.kept.as_deref()));
         }
@@ -654,7 +676,7 @@ impl<F: Actions> Driver<F> {
             return self.unit_reverted(step, target, outcome, unit);
         }
         if self.plan.rolls_back() && self.changed.contains(&(step, target)) {
-            self.account.recorder.note(|| Checkpoint::Changed(checkpoint::Unit::new(step, target)));
+            self.account.recorder.note(|| Checkpoint::Changed(checkpoint::CheckpointUnit::new(step, target)));
         }
         self.account.unit_ended(step, target, outcome, unit);
     }

@@ -43,9 +43,9 @@ const MAX_DETAIL: usize = 32 * 1024 * 1024;
 /// The events of one run.
 #[derive(Debug)]
 pub(crate) struct Journal {
-    events: Mutex<Events>,
+    events: Mutex<JournalEvents>,
     /// Notifies readers of new events and of the end.
-    progress: watch::Sender<Progress>,
+    progress: watch::Sender<JournalProgress>,
     /// Notifies the task that commits of something new.
     offered: Notify,
     /// Notifies it that the run waits for the commit.
@@ -53,7 +53,7 @@ pub(crate) struct Journal {
 }
 
 #[derive(Debug)]
-struct Events {
+struct JournalEvents {
     kept: Vec<Kept<ExecuteResponse>>,
     /// Their share of the memory budget.
     share: Share,
@@ -68,7 +68,7 @@ struct Events {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Progress {
+struct JournalProgress {
     length: usize,
     closed: bool,
     /// Number of committed checkpoints.
@@ -79,18 +79,18 @@ struct Progress {
 
 /// Reads a journal from a position to its end.
 #[derive(Debug)]
-pub(crate) struct Reader {
+pub(crate) struct JournalReader {
     journal: Arc<Journal>,
     next: usize,
     /// Whether it has returned any events.
     has_read: bool,
-    progress: watch::Receiver<Progress>,
+    progress: watch::Receiver<JournalProgress>,
 }
 
 impl Journal {
     /// Creates a journal whose events take their memory from `share`.
     pub(crate) fn new(share: Share) -> Arc<Self> {
-        let events = Events { kept: Vec::new(), share, detail: 0, summaries: 0, complete: false, pending: None };
+        let events = JournalEvents { kept: Vec::new(), share, detail: 0, summaries: 0, complete: false, pending: None };
         Arc::new(Self {
             events: Mutex::new(events),
             progress: watch::Sender::default(),
@@ -138,7 +138,8 @@ impl Journal {
     /// Reports whether there are events that readers do not see yet.
     pub(crate) fn has_unpublished(&self) -> bool {
         let events = self.events();
-        let published = events.pending.as_ref().map_or_else(|| self.progress.borrow().length, |it| it.published);
+        let published =
+            events.pending.as_ref().map_or_else(|| self.progress.borrow().length, |pending| pending.published);
         published < events.kept.len()
     }
 
@@ -197,22 +198,22 @@ impl Journal {
 
     /// Returns a reader for the events after sequence number `after`, or `None` if the journal has fewer events. At the end of a
     /// closed journal, the reader returns the last event once more (case 362).
-    pub(crate) fn read(self: &Arc<Self>, after: u64) -> Option<Reader> {
+    pub(crate) fn read(self: &Arc<Self>, after: u64) -> Option<JournalReader> {
         let next = usize::try_from(after).ok()?;
-        (after <= self.last_sequence()).then(|| Reader { next, ..self.read_all() })
+        (after <= self.last_sequence()).then(|| JournalReader { next, ..self.read_all() })
     }
 
     /// Returns a reader for all events.
-    pub(crate) fn read_all(self: &Arc<Self>) -> Reader {
-        Reader { journal: self.clone(), next: 0, has_read: false, progress: self.progress.subscribe() }
+    pub(crate) fn read_all(self: &Arc<Self>) -> JournalReader {
+        JournalReader { journal: self.clone(), next: 0, has_read: false, progress: self.progress.subscribe() }
     }
 
-    fn events(&self) -> MutexGuard<'_, Events> {
+    fn events(&self) -> MutexGuard<'_, JournalEvents> {
         self.events.lock().expect("nothing panics while it holds the lock")
     }
 }
 
-impl Reader {
+impl JournalReader {
     /// Returns the next events, at least one, or `None` at the end of the journal. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Option<Vec<Kept<ExecuteResponse>>> {
         let next = self.next;
@@ -270,7 +271,7 @@ mod tests {
         Journal::new(Budget::new(0).share(0))
     }
 
-    async fn read_all(mut reader: Reader) -> Vec<u64> {
+    async fn read_all(mut reader: JournalReader) -> Vec<u64> {
         let mut sequences = Vec::new();
         while let Some(batch) = reader.next().await {
             sequences.extend(batch.iter().map(|event| event.message().unwrap().sequence));

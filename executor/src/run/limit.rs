@@ -35,7 +35,7 @@ const TOO_LONG: u32 = 3;
 
 /// An answer, as far as it matters for the bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum ResponseSample {
     /// The server reported overload for a request sent at `asked`.
     Overloaded { asked: Instant },
     /// The server answered after `took`. It counts only if the bound was `full`.
@@ -44,22 +44,22 @@ pub(crate) enum Answer {
 
 /// Bounds of all API servers in use.
 #[derive(Debug, Default)]
-pub(crate) struct Limits {
-    servers: InUse<String, Mutex<Server>>,
+pub(crate) struct ServerLimits {
+    servers: InUse<String, Mutex<ServerLimit>>,
     /// Shared with each server, to count them.
     counted: Arc<()>,
 }
 
 #[derive(Debug)]
-struct Server {
+struct ServerLimit {
     adaptive: Adaptive,
     /// Number of runs with writes in flight.
     busy: usize,
-    /// Shared by all servers in use, and [`Limits`].
+    /// Shared by all servers in use, and [`ServerLimits`].
     counted: Arc<()>,
 }
 
-impl Server {
+impl ServerLimit {
     /// Returns the server's part of what all servers may have in flight together.
     fn portion(&self) -> usize {
         (TOGETHER / (Arc::strong_count(&self.counted) - 1).max(1)).max(LEAST)
@@ -76,15 +76,15 @@ pub(crate) enum Limit {
 /// A run's share of the bound of an API server, capped at `most`.
 #[derive(Debug)]
 pub(crate) struct Share {
-    server: Arc<Mutex<Server>>,
+    server: Arc<Mutex<ServerLimit>>,
     most: Option<usize>,
     is_busy: bool,
 }
 
-impl Limits {
+impl ServerLimits {
     /// Returns a share of the bound of `server`, capped at `most`. It ends when the value is dropped.
     pub(crate) fn share(&self, server: &str, most: Option<usize>) -> Limit {
-        let new = || Mutex::new(Server { adaptive: Adaptive::new(), busy: 0, counted: self.counted.clone() });
+        let new = || Mutex::new(ServerLimit { adaptive: Adaptive::new(), busy: 0, counted: self.counted.clone() });
         let server = self.servers.get(server.to_owned(), new);
         Limit::Shared(Share { server, most, is_busy: false })
     }
@@ -106,17 +106,17 @@ impl Limit {
     }
 
     /// Adjusts the bound to an answer.
-    pub(crate) fn answered(&self, answer: Answer) {
+    pub(crate) fn record_response(&self, response: ResponseSample) {
         if let Self::Shared(share) = self {
             let is_capped = share.most.is_some_and(|most| most < share.fair());
             let mut server = lock(&share.server);
             // A cap of the caller or of the executor says nothing about what the server can handle.
             let is_capped = is_capped || server.portion() < server.adaptive.bound;
-            let answer = match answer {
-                Answer::Served { took, full } => Answer::Served { took, full: full && !is_capped },
-                overloaded @ Answer::Overloaded { .. } => overloaded,
+            let response = match response {
+                ResponseSample::Served { took, full } => ResponseSample::Served { took, full: full && !is_capped },
+                overloaded @ ResponseSample::Overloaded { .. } => overloaded,
             };
-            server.adaptive.answered(answer, Instant::now());
+            server.adaptive.record_response(response, Instant::now());
         }
     }
 }
@@ -143,7 +143,7 @@ impl Drop for Share {
     }
 }
 
-fn lock(server: &Mutex<Server>) -> MutexGuard<'_, Server> {
+fn lock(server: &Mutex<ServerLimit>) -> MutexGuard<'_, ServerLimit> {
     server.lock().expect("nothing panics while it holds the lock")
 }
 
@@ -178,16 +178,16 @@ impl Adaptive {
         }
     }
 
-    fn answered(&mut self, answer: Answer, now: Instant) {
-        match answer {
+    fn record_response(&mut self, response: ResponseSample, now: Instant) {
+        match response {
             // A request sent before the last cut says nothing about the current bound: one cut per burst.
-            Answer::Overloaded { asked } if self.cut.is_none_or(|cut| asked > cut) => {
+            ResponseSample::Overloaded { asked } if self.cut.is_none_or(|cut| asked > cut) => {
                 self.bound = (self.bound / 2).max(1);
                 self.rises = false;
                 self.cut = Some(now);
                 self.round = (0, Duration::ZERO);
             }
-            Answer::Served { took: Some(took), full } => {
+            ResponseSample::Served { took: Some(took), full } => {
                 let least = self.least.map_or(took, |least| least.min(took));
                 self.least = Some(least);
                 if full {
@@ -203,14 +203,14 @@ impl Adaptive {
                     }
                 }
             }
-            Answer::Overloaded { .. } | Answer::Served { .. } => {}
+            ResponseSample::Overloaded { .. } | ResponseSample::Served { .. } => {}
         }
     }
 
     /// Adjusts the bound to a round, in which it was `size`.
     fn end_round(&mut self, size: usize) {
-        let (answers, took) = std::mem::take(&mut self.round);
-        let mean = took / answers;
+        let (responses, took) = std::mem::take(&mut self.round);
+        let mean = took / responses;
         let best = self.best.map_or(mean, |best| mean.min(best + best / 16));
         self.best = Some(best);
         let at_start = match self.at_start {
@@ -253,11 +253,11 @@ mod tests {
 
     use super::*;
 
-    const QUICK: Answer = Answer::Served { took: Some(Duration::from_millis(20)), full: true };
-    const SLOW: Answer = Answer::Served { took: Some(Duration::from_millis(200)), full: true };
+    const QUICK: ResponseSample = ResponseSample::Served { took: Some(Duration::from_millis(20)), full: true };
+    const SLOW: ResponseSample = ResponseSample::Served { took: Some(Duration::from_millis(200)), full: true };
 
-    fn after(adaptive: &mut Adaptive, number: usize, answer: Answer) -> usize {
-        (0..number).for_each(|_| adaptive.answered(answer, Instant::now()));
+    fn after(adaptive: &mut Adaptive, number: usize, response: ResponseSample) -> usize {
+        (0..number).for_each(|_| adaptive.record_response(response, Instant::now()));
         adaptive.bound
     }
 
@@ -269,36 +269,36 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_one_run_adjust_the_bound_of_all() {
-        let limits = Limits::default();
+    fn responses_to_one_run_adjust_the_bound_of_all() {
+        let limits = ServerLimits::default();
         let mut one = limits.share("east", None);
         let other = limits.share("east", None);
         one.set_busy(true);
         let before = (one.bound(), other.bound());
-        (0..START).for_each(|_| one.answered(QUICK));
+        (0..START).for_each(|_| one.record_response(QUICK));
         let risen = one.bound();
         assert!(risen > before.0 && other.bound() > before.1);
         // A run that has reached only its own cap does not show what the server can handle.
         let capped = limits.share("east", Some(2));
-        (0..START).for_each(|_| capped.answered(QUICK));
+        (0..START).for_each(|_| capped.record_response(QUICK));
         assert_eq!((one.bound(), capped.bound()), (risen, 2));
-        one.answered(Answer::Overloaded { asked: Instant::now() });
+        one.record_response(ResponseSample::Overloaded { asked: Instant::now() });
         assert_eq!(one.bound(), risen / 2);
     }
 
     /// A cap or a portion that equals the bound does not hold a run back: the bound does.
     #[test]
     fn cap_that_equals_the_bound_lets_it_rise() {
-        let limits = Limits::default();
+        let limits = ServerLimits::default();
         let mut capped = limits.share("east", Some(START));
         capped.set_busy(true);
-        (0..START).for_each(|_| capped.answered(QUICK));
+        (0..START).for_each(|_| capped.record_response(QUICK));
         assert!(limits.share("east", None).bound() * 2 > START);
 
-        let limits = Limits::default();
+        let limits = ServerLimits::default();
         let one = limits.share("east", None);
         let others: Vec<_> = (1..TOGETHER / START).map(|server| limits.share(&server.to_string(), None)).collect();
-        (0..START).for_each(|_| one.answered(QUICK));
+        (0..START).for_each(|_| one.record_response(QUICK));
         drop(others);
         assert!(one.bound() > START);
     }
@@ -315,7 +315,7 @@ mod tests {
             let queue = Duration::from_secs_f64(adaptive.bound as f64 / rate);
             let took = away.max(queue).mul_f64(differs);
             let bound = adaptive.bound;
-            sum += after(&mut adaptive, bound, Answer::Served { took: Some(took), full: true });
+            sum += after(&mut adaptive, bound, ResponseSample::Served { took: Some(took), full: true });
         }
         sum / ROUNDS
     }
@@ -342,26 +342,26 @@ mod tests {
             let began = Instant::now();
             let mut random = 1_u32;
             // Answers by time, with the time of their requests.
-            let mut answers = BinaryHeap::new();
+            let mut responses = BinaryHeap::new();
             let mut free: BinaryHeap<_> = (0..self.at_once).map(|_| Reverse(began)).collect();
             let mut now = began;
             let mut sent = 0;
             let mut bounds = 0;
             for _ in 0..writes {
-                while sent < writes && answers.len() < adaptive.bound {
+                while sent < writes && responses.len() < adaptive.bound {
                     random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                     let takes = self.takes.mul_f64(0.8 + 0.4 * f64::from(random >> 16) / 65_536.0);
                     let Reverse(idle) = free.pop().unwrap();
                     let done = idle.max(now + self.away / 2) + takes;
                     free.push(Reverse(done));
-                    answers.push(Reverse((done + self.away / 2, now)));
+                    responses.push(Reverse((done + self.away / 2, now)));
                     sent += 1;
                 }
-                let full = answers.len() >= adaptive.bound;
-                let Reverse((answered, asked)) = answers.pop().unwrap();
-                now = answered;
+                let full = responses.len() >= adaptive.bound;
+                let Reverse((responded, asked)) = responses.pop().unwrap();
+                now = responded;
                 if !is_fixed {
-                    adaptive.answered(Answer::Served { took: Some(now - asked), full }, now);
+                    adaptive.record_response(ResponseSample::Served { took: Some(now - asked), full }, now);
                 }
                 bounds += adaptive.bound;
             }
@@ -394,21 +394,21 @@ mod tests {
         let mut asked = Instant::now();
         for left in [32, 16, 8, 4, 2, 1, 1] {
             let burst = adaptive.bound;
-            for answer in 1..=burst as u32 {
-                let now = asked + Duration::from_millis(5) * answer;
-                adaptive.answered(Answer::Overloaded { asked }, now);
-                assert_eq!(adaptive.bound, left, "after complaint {answer} of {burst}");
+            for response in 1..=burst as u32 {
+                let now = asked + Duration::from_millis(5) * response;
+                adaptive.record_response(ResponseSample::Overloaded { asked }, now);
+                assert_eq!(adaptive.bound, left, "after complaint {response} of {burst}");
             }
             // So does one that was sent at the moment of the cut.
             let cut = adaptive.cut.unwrap();
-            adaptive.answered(Answer::Overloaded { asked: cut }, cut + Duration::from_millis(5));
+            adaptive.record_response(ResponseSample::Overloaded { asked: cut }, cut + Duration::from_millis(5));
             assert_eq!(adaptive.bound, left);
             asked += Duration::from_secs(1);
         }
     }
 
     #[test]
-    fn answers_that_take_ever_longer_shrink_the_bound_until_they_are_the_rule() {
+    fn responses_that_take_ever_longer_shrink_the_bound_until_they_are_the_rule() {
         let mut adaptive = Adaptive::new();
         after(&mut adaptive, 10 * START, QUICK);
         let before = adaptive.bound;
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn server_whose_answers_take_ten_times_as_long_gets_fewer_than_at_the_start() {
+    fn server_whose_responses_take_ten_times_as_long_gets_fewer_than_at_the_start() {
         let mut adaptive = Adaptive { rises: false, ..Adaptive::new() };
         after(&mut adaptive, START, QUICK);
         // It takes a while until the slower answers count as normal.
@@ -432,7 +432,7 @@ mod tests {
 
     #[test]
     fn time_with_the_initial_bound_is_learned_only_from_rounds_that_can_show_it() {
-        let served = |millis| Answer::Served { took: Some(Duration::from_millis(millis)), full: true };
+        let served = |millis| ResponseSample::Served { took: Some(Duration::from_millis(millis)), full: true };
         let known = Some(Duration::from_millis(20));
         let with = |bound| Adaptive { bound, rises: false, at_start: known, ..Adaptive::new() };
         // With fewer in flight, answers are faster.
@@ -449,7 +449,7 @@ mod tests {
     fn what_was_not_held_back_by_the_bound_says_nothing_of_it() {
         let mut adaptive = Adaptive::new();
         assert_eq!(
-            after(&mut adaptive, 10_000, Answer::Served { took: Some(Duration::from_millis(1)), full: false }),
+            after(&mut adaptive, 10_000, ResponseSample::Served { took: Some(Duration::from_millis(1)), full: false }),
             START
         );
         // Nor does a single quick answer make a full round look slow.
@@ -458,7 +458,7 @@ mod tests {
 
     #[test]
     fn runs_on_one_server_share_its_bound_and_none_ends_up_with_nothing() {
-        let limits = Limits::default();
+        let limits = ServerLimits::default();
         let busy = |server, most| {
             let mut limit = limits.share(server, most);
             limit.set_busy(true);
@@ -478,7 +478,7 @@ mod tests {
     /// Case 250.
     #[test]
     fn what_is_asked_for_stays_within_the_fair_share() {
-        let limits = Limits::default();
+        let limits = ServerLimits::default();
         let mut asks = limits.share("https://a", Some(1000));
         let mut modest = limits.share("https://a", Some(8));
         asks.set_busy(true);
@@ -487,21 +487,21 @@ mod tests {
         assert_eq!((asks.bound(), modest.bound()), (START / 2, 8));
         // It is full only because of its own cap, which says nothing about the server.
         for _ in 0..10 * START {
-            modest.answered(QUICK);
+            modest.record_response(QUICK);
         }
         assert_eq!(asks.bound(), START / 2);
     }
 
     #[test]
     fn many_servers_together_have_no_more_in_flight_than_the_executor_can_process() {
-        let limits = Limits::default();
+        let limits = ServerLimits::default();
         let one = limits.share("one", None);
         let few: Vec<_> = (1..TOGETHER / START).map(|name| limits.share(&name.to_string(), None)).collect();
         assert_eq!(one.bound(), START);
         let many: Vec<_> = (0..TOGETHER / 4).map(|name| limits.share(&format!("many {name}"), None)).collect();
         assert_eq!((one.bound(), many[0].bound()), (LEAST, LEAST));
         // This says nothing about the server.
-        (0..10 * START).for_each(|_| one.answered(QUICK));
+        (0..10 * START).for_each(|_| one.record_response(QUICK));
         drop((few, many));
         assert_eq!(one.bound(), START);
     }
@@ -509,7 +509,7 @@ mod tests {
     /// Case 252.
     #[test]
     fn runs_that_send_nothing_hold_no_share() {
-        let limits = Limits::default();
+        let limits = ServerLimits::default();
         let [mut first, mut second] = [(); 2].map(|()| limits.share("https://a", None));
         first.set_busy(true);
         assert_eq!((first.bound(), second.bound()), (START, START / 2));
@@ -523,20 +523,20 @@ mod tests {
     #[test]
     fn fixed_bound_stays() {
         let limit = Limit::Fixed(8);
-        limit.answered(Answer::Overloaded { asked: Instant::now() });
+        limit.record_response(ResponseSample::Overloaded { asked: Instant::now() });
         assert_eq!(limit.bound(), 8);
     }
 
     proptest! {
         #[test]
-        fn the_bound_stays_within_its_limits(answers in prop::collection::vec((0u64..500, any::<bool>(), 0u8..10), 0..3_000)) {
+        fn the_bound_stays_within_its_limits(responses in prop::collection::vec((0u64..500, any::<bool>(), 0u8..10), 0..3_000)) {
             let mut adaptive = Adaptive::new();
             let mut now = Instant::now() + Duration::from_secs(1);
-            for (took, full, complains) in answers {
+            for (took, full, complains) in responses {
                 let took = Some(Duration::from_millis(took));
                 now += Duration::from_millis(1);
                 let asked = now - Duration::from_millis(complains.into());
-                adaptive.answered(if complains < 3 { Answer::Overloaded { asked } } else { Answer::Served { took, full } }, now);
+                adaptive.record_response(if complains < 3 { ResponseSample::Overloaded { asked } } else { ResponseSample::Served { took, full } }, now);
                 prop_assert!((1..=MAX).contains(&adaptive.bound));
             }
         }

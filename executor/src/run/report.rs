@@ -16,12 +16,12 @@ use prost::Message;
 use switchyard_proto::v1;
 
 pub(crate) use self::{
-    account::{Account, Finished, RunIds, Waiting, without_rows},
+    account::{Finished, RunIds, RunReport, Waiting, without_rows},
     unit::UnitEnd,
     unit::object_status,
 };
 use crate::{
-    actions::{Need, NeedDone, NeedFailed, ObjectId},
+    actions::{NeedDone, NeedFailed, ObjectId, PrerequisiteOutcome},
     kubernetes::objects::Change,
     plan::{
         Plan,
@@ -29,12 +29,12 @@ use crate::{
         target::{StepIx, Target},
     },
     policy::{
-        deletion::Kept,
-        responses::failure::{Cause, Failure},
+        deletion::KeepDecision,
+        responses::failure::{Failure, FailureCause},
     },
     run::{
         journal::fit::{MAX_LISTED, fitting, listed},
-        schedule::Ending,
+        schedule::StepOutcome,
     },
 };
 
@@ -54,11 +54,11 @@ fn failure(failure: &Failure) -> v1::Failure {
     }
 }
 
-fn cause(Cause { field, reason, message }: &Cause) -> v1::Cause {
+fn cause(FailureCause { field, reason, message }: &FailureCause) -> v1::Cause {
     v1::Cause { field: field.clone(), reason: reason.clone(), message: message.clone() }
 }
 
-fn kept_object(kept: &Kept) -> v1::KeptObject {
+fn kept_object(kept: &KeepDecision) -> v1::KeptObject {
     v1::KeptObject { reason: keep_reason_name(kept.reason).into(), message: kept.message.clone() }
 }
 
@@ -106,11 +106,14 @@ pub(crate) fn chart(chart: &v1::Chart) -> v1::Chart {
 }
 
 /// Returns the result for a chart that a step needs.
-fn prerequisite(plan: &Plan, step: StepIx, need: &Need) -> v1::PrerequisiteResult {
-    let Need { cluster, namespace, release, result } = need;
+fn prerequisite(plan: &Plan, step: StepIx, need: &PrerequisiteOutcome) -> v1::PrerequisiteResult {
+    let PrerequisiteOutcome { cluster, namespace, release, result } = need;
     let mut message = v1::PrerequisiteResult {
         cluster: plan.clusters[*cluster].clone(),
-        chart: plan.steps[step].chart.as_ref().map(|it| v1::Chart { namespace: namespace.clone(), ..chart(it) }),
+        chart: plan.steps[step]
+            .chart
+            .as_ref()
+            .map(|planned_chart| v1::Chart { namespace: namespace.clone(), ..chart(planned_chart) }),
         release: release.clone(),
         ..Default::default()
     };
@@ -182,14 +185,14 @@ impl From<UnitOutcome> for v1::Outcome {
     }
 }
 
-impl From<Ending> for v1::Outcome {
-    fn from(ending: Ending) -> Self {
+impl From<StepOutcome> for v1::Outcome {
+    fn from(ending: StepOutcome) -> Self {
         match ending {
-            Ending::Succeeded | Ending::NotReady => Self::Succeeded,
-            Ending::Failed => Self::Failed,
-            Ending::Indeterminate => Self::Indeterminate,
-            Ending::Withheld(_) => Self::Withheld,
-            Ending::Cancelled => Self::Cancelled,
+            StepOutcome::Succeeded | StepOutcome::NotReady => Self::Succeeded,
+            StepOutcome::Failed => Self::Failed,
+            StepOutcome::Indeterminate => Self::Indeterminate,
+            StepOutcome::Withheld(_) => Self::Withheld,
+            StepOutcome::Cancelled => Self::Cancelled,
         }
     }
 }

@@ -14,20 +14,20 @@ use tokio::time::Instant;
 
 use super::{
     journal::Journal,
-    report::{self, Account, Finished, RunIds},
-    schedule::{Command, Event, Schedule},
-    verdict::{self, Facts},
+    report::{self, Finished, RunIds, RunReport},
+    schedule::{Command, Schedule, ScheduleEvent},
+    verdict::{self, VerdictFacts},
 };
 use crate::{
     plan::{
-        Mode, Plan,
+        Plan, RunMode,
         outcome::UnitOutcome,
         removal::OwnRights,
         target::{Target, Targets},
     },
     policy::{
         responses::failure::{Failure, Reason},
-        resume::{At, Error, ResumeState},
+        resume::{Error, ResumeState, UnitKey},
     },
 };
 
@@ -44,11 +44,11 @@ pub(crate) fn load(
     let mut schedule = schedule(plan, &earlier, &unused_lanes(plan), &[], &OwnRights::default());
     let now = Instant::now().into_std();
     for position in 0..=earlier.units.len() {
-        if position == earlier.of_first_owner && plan.mode() == Mode::Execute {
-            find_doubts(plan, &schedule, &mut earlier);
+        if position == earlier.of_first_owner && plan.mode() == RunMode::Execute {
+            find_indeterminate_units(plan, &schedule, &mut earlier);
         }
         if earlier.cancel_before(position).is_some() {
-            _ = schedule.handle(Event::Cancel, now);
+            _ = schedule.handle(ScheduleEvent::Cancel, now);
         }
         let Some(unit) = earlier.units.get_mut(position) else { break };
         // A wait that a stop has ended proves nothing.
@@ -58,26 +58,26 @@ pub(crate) fn load(
         let (step, target) = unit.at;
         let had_failed = schedule.failed().is_some();
         let was_stopped = schedule.is_stopped();
-        _ = schedule.handle(Event::Recorded { step, target, outcome: unit.outcome }, now);
+        _ = schedule.handle(ScheduleEvent::Recorded { step, target, outcome: unit.outcome }, now);
         // Before a stop, this reason means that the lock was lost, which is a failure.
         let was_cut_short = was_stopped
-            && unit.own().error.as_ref().is_some_and(|it| Failure::recorded(it).reason == Reason::Cancelled);
+            && unit.own().error.as_ref().is_some_and(|failure| Failure::recorded(failure).reason == Reason::Cancelled);
         if !had_failed && !was_cut_short {
             earlier.failed = schedule.failed();
         }
     }
     if plan.options.require_ready && earlier.stopped.is_none() {
-        earlier.failed = earlier.relapses.first().map(|((step, _), _)| *step).or(earlier.failed);
+        earlier.failed = earlier.readiness_losses.first().map(|((step, _), _)| *step).or(earlier.failed);
     }
     Ok(earlier)
 }
 
 /// Finds the units that may have been written without a result. `schedule` is where the first owner has left it. Only that
 /// rules a write out: the first owner may have got further than a successor that then failed or was stopped.
-fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut ResumeState) {
+fn find_indeterminate_units(plan: &Plan, schedule: &Schedule, earlier: &mut ResumeState) {
     let has_failed = plan.stops_on_failure() && schedule.failed().is_some();
     // The steps that had begun before a stop are recorded before it.
-    let is_stopped = has_failed || earlier.stopped.as_ref().is_some_and(|(it, _)| it.by_first_owner);
+    let is_stopped = has_failed || earlier.stopped.as_ref().is_some_and(|(stopped, _)| stopped.by_first_owner);
     let was_attempted: HashMap<_, _> = earlier.units.iter().map(|unit| (unit.at, unit.was_attempted())).collect();
     for (ix, step) in plan.steps.iter_enumerated().filter(|(ix, _)| !schedule.is_withheld(*ix)) {
         let has_begun = earlier.begun.contains_key(&ix);
@@ -91,7 +91,7 @@ fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut ResumeState) {
             if !may_be_written || was_attempted.contains_key(&at) || earlier.steps.contains_key(&ix) {
                 continue;
             }
-            earlier.in_doubt.insert(at);
+            earlier.indeterminate.insert(at);
             let is_prepared = !plan.is_prepared(step) || earlier.charts.contains_key(&at);
             if has_begun && earlier.reverts.is_none() && (is_announced || (has_failed && is_prepared)) {
                 earlier.in_flight.push(at);
@@ -102,7 +102,7 @@ fn find_doubts(plan: &Plan, schedule: &Schedule, earlier: &mut ResumeState) {
 
 /// Returns the schedule of a run, which has not begun, and brings it and the account to where earlier owners have left them.
 /// Events that follow from the record and are not in it are written. The units `in_flight` are attempted even after a failure.
-pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At], own: &OwnRights) -> Schedule {
+pub(super) fn replay(account: &mut RunReport, lanes: &Lanes, in_flight: &[UnitKey], own: &OwnRights) -> Schedule {
     let earlier = account.earlier.clone();
     let mut schedule = schedule(&account.plan, &earlier, lanes, in_flight, own);
     keep_deadlines(&mut schedule, &earlier, &earlier.waiting);
@@ -110,21 +110,21 @@ pub(super) fn replay(account: &mut Account, lanes: &Lanes, in_flight: &[At], own
     for position in 0..=earlier.units.len() {
         if let Some(stopped) = earlier.cancel_before(position) {
             account.cancel_recorded(stopped);
-            follow(account, &mut schedule, Event::Cancel);
+            follow(account, &mut schedule, ScheduleEvent::Cancel);
         }
         if let Some(unit) = earlier.units.get(position) {
             account.unit_recorded(unit);
             let (step, target) = unit.at;
             let outcome = unit.outcome;
-            follow(account, &mut schedule, Event::Recorded { step, target, outcome });
+            follow(account, &mut schedule, ScheduleEvent::Recorded { step, target, outcome });
         }
     }
-    earlier.relapses.iter().for_each(|(unit, result)| account.take_relapse(*unit, result));
+    earlier.readiness_losses.iter().for_each(|(unit, result)| account.take_lost_readiness(*unit, result));
     schedule
 }
 
 /// Keeps the timeouts of `waits`, which began at these times of the run, from starting again.
-pub(super) fn keep_deadlines(schedule: &mut Schedule, earlier: &ResumeState, waits: &HashMap<At, Duration>) {
+pub(super) fn keep_deadlines(schedule: &mut Schedule, earlier: &ResumeState, waits: &HashMap<UnitKey, Duration>) {
     let age = earlier.age(SystemTime::now());
     waits.iter().for_each(|(at, began)| schedule.began_earlier(*at, age.saturating_sub(*began)));
 }
@@ -139,10 +139,11 @@ pub(crate) fn conclude(
     gives_up: bool,
 ) -> Finished {
     let Some((plan, earlier)) = found else {
-        let verdict = verdict::decide(Facts { cancelled_in_doubt: true, gives_up, ..Facts::default() });
+        let verdict =
+            verdict::decide(VerdictFacts { cancelled_indeterminate: true, gives_up, ..VerdictFacts::default() });
         return report::without_rows(ids, &journal, reason, verdict);
     };
-    let mut account = Account::new(plan.clone(), ids, journal, earlier.clone());
+    let mut account = RunReport::new(plan.clone(), ids, journal, earlier.clone());
     account.not_continued(reason);
     let mut schedule = replay(&mut account, &unused_lanes(&plan), &[], &OwnRights::default());
     let rollback = earlier.rolling_back.or(earlier.failed.filter(|_| plan.rolls_back()));
@@ -152,7 +153,7 @@ pub(crate) fn conclude(
     let is_complete = account.has_all_results() && !lacks_prune && !lacks_tests;
     if !is_complete {
         account.stopped(v1::CancelledBy::ExecutorLost, reason.to_owned());
-        follow(&mut account, &mut schedule, Event::Cancel);
+        follow(&mut account, &mut schedule, ScheduleEvent::Cancel);
     }
     let is_rolled_back = rollback.is_none_or(|failed| account.end_rollback(failed, reason));
     if !is_complete || !is_rolled_back {
@@ -160,12 +161,15 @@ pub(crate) fn conclude(
     }
     account.pruned_earlier(false);
     let facts = account.facts();
-    let verdict =
-        verdict::decide(Facts { gives_up, cancelled_in_doubt: facts.cancelled_in_doubt || lacks_tests, ..facts });
+    let verdict = verdict::decide(VerdictFacts {
+        gives_up,
+        cancelled_indeterminate: facts.cancelled_indeterminate || lacks_tests,
+        ..facts
+    });
     account.run_ended(verdict, false, Vec::new())
 }
 
-fn schedule(plan: &Plan, earlier: &ResumeState, lanes: &Lanes, in_flight: &[At], own: &OwnRights) -> Schedule {
+fn schedule(plan: &Plan, earlier: &ResumeState, lanes: &Lanes, in_flight: &[UnitKey], own: &OwnRights) -> Schedule {
     let schedule = Schedule::new(plan.mode(), &plan.nodes(own), lanes).stopping_on_failure(plan.stops_on_failure());
     if earlier.is_resumed { schedule.resuming(earlier.units.iter().map(|unit| unit.at), in_flight) } else { schedule }
 }
@@ -177,7 +181,7 @@ fn unused_lanes(plan: &Plan) -> Lanes {
 }
 
 /// Passes an event to a schedule that has not begun, and reports what it decides.
-fn follow(account: &mut Account, schedule: &mut Schedule, event: Event) {
+fn follow(account: &mut RunReport, schedule: &mut Schedule, event: ScheduleEvent) {
     for command in schedule.handle(event, Instant::now().into_std()) {
         match command {
             Command::Conclude { step, target, outcome } => account.unit_ended(step, target, outcome, None),

@@ -32,15 +32,15 @@ use std::{
 use self::phases::Phases;
 use crate::backoff::Backoff;
 use crate::plan::{
-    Mode,
-    outcome::{Patience, Standing, UnitOutcome},
-    removal::Phase,
+    RunMode,
+    outcome::{PredecessorState, RetryPolicy, UnitOutcome},
+    removal::DeletionPhase,
     target::{StepIx, Steps, Target, Targets},
 };
 
 /// Something that happened in the run.
 #[derive(Clone, Debug)]
-pub(crate) enum Event {
+pub(crate) enum ScheduleEvent {
     /// A unit ended under an earlier owner of the run. Sent before `Begin`, in the order of that time.
     Recorded { step: StepIx, target: Target, outcome: UnitOutcome },
     /// The run begins, or continues. Sent once; only `Recorded` and `Cancel` may come before it.
@@ -50,7 +50,7 @@ pub(crate) enum Event {
     /// An attempt gave up its place among the writes in flight, but continues because it waits for something.
     Written { step: StepIx, target: Target },
     /// An attempt ended.
-    Ended { step: StepIx, target: Target, end: End },
+    Ended { step: StepIx, target: Target, end: AttemptOutcome },
     /// A pause is over.
     Woken { step: StepIx, target: Target },
     /// The bound of writes in flight on a target changed. At least one is always permitted.
@@ -61,7 +61,7 @@ pub(crate) enum Event {
 
 /// Result of an attempt.
 #[derive(Clone, Debug)]
-pub(crate) enum End {
+pub(crate) enum AttemptOutcome {
     Succeeded,
     /// Applied, but not ready in time although the plan requires that (L10).
     NotReady,
@@ -72,7 +72,7 @@ pub(crate) enum End {
     Again {
         /// Delay that the server asked for. Without it, the pause grows with the attempts.
         after: Option<Duration>,
-        patience: Patience,
+        retry_policy: RetryPolicy,
         /// Whether this attempt may have taken effect although its answer was lost.
         lost: bool,
     },
@@ -83,9 +83,9 @@ pub(crate) enum End {
 pub(crate) enum Command {
     /// Prepare the unit. Sent once per unit, before its first attempt.
     Prepare { step: StepIx, target: Target },
-    /// Start an attempt. Its answer is due by `answer_deadline`, which leaves time, if there is any, to check the result of a
+    /// Start an attempt. Its answer is due by `response_deadline`, which leaves time, if there is any, to check the result of a
     /// write whose answer was lost. `deadline` is the end of the step's time on this target.
-    Start { step: StepIx, target: Target, attempt: u32, answer_deadline: Instant, deadline: Instant },
+    Start { step: StepIx, target: Target, attempt: u32, response_deadline: Instant, deadline: Instant },
     /// Wake the unit at `until`.
     Pause { step: StepIx, target: Target, until: Instant },
     /// In the inverse order: the unit is not attempted, because `by` needs it as it is. `Conclude` follows.
@@ -94,7 +94,7 @@ pub(crate) enum Command {
     Conclude { step: StepIx, target: Target, outcome: UnitOutcome },
     /// The step has ended: report it. Sent once per step. `would_be_withheld` is set in rehearsals: what would have
     /// held the step back.
-    Settle { step: StepIx, ending: Ending, would_be_withheld: Option<Hold> },
+    Settle { step: StepIx, ending: StepOutcome, would_be_withheld: Option<Hold> },
     /// The run stops because this step did not succeed: preparations and waits are cut short (L9). Sent at most once,
     /// before the steps are settled that are cancelled for this reason.
     Stop { failed: StepIx },
@@ -104,7 +104,7 @@ pub(crate) enum Command {
 
 /// Outcome of a step (D8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum StepOutcome {
     Succeeded,
     /// Applied, but it holds back its dependents, because it is not ready (L10).
     NotReady,
@@ -124,7 +124,7 @@ pub(crate) struct Hold {
     pub(crate) root: StepIx,
 }
 
-impl From<UnitOutcome> for Ending {
+impl From<UnitOutcome> for StepOutcome {
     /// Converts the worst outcome among a step's units.
     fn from(worst: UnitOutcome) -> Self {
         match worst {
@@ -151,7 +151,7 @@ enum UnitState {
 }
 
 #[derive(Debug)]
-struct Unit {
+struct ScheduledUnit {
     step: StepIx,
     target: Target,
     state: UnitState,
@@ -167,7 +167,7 @@ struct Unit {
     first_started: Option<Instant>,
     last_started: Option<Instant>,
     /// The last attempts, if they ended the same way.
-    row: Option<Row>,
+    row: Option<RetryStreak>,
     lost: bool,
     /// Whether an earlier owner of the run had it in flight, so that it gets one attempt even after a stop.
     is_inherited: bool,
@@ -186,15 +186,15 @@ enum Edge {
 
 /// Consecutive attempts that ended the same way.
 #[derive(Clone, Copy, Debug)]
-struct Row {
-    patience: Patience,
+struct RetryStreak {
+    retry_policy: RetryPolicy,
     /// Start of the first attempt.
     since: Instant,
     tries: u32,
 }
 
 #[derive(Debug)]
-struct Step {
+struct ScheduledStep {
     units: std::ops::Range<u32>,
     /// Number of dependencies that have not succeeded yet, and of used steps that are not written yet. Zero in a rehearsal.
     waits: u32,
@@ -207,10 +207,10 @@ struct Step {
     open: u32,
     /// Number of units that are not past their write yet.
     unwritten: u32,
-    phase: Option<Phase>,
+    phase: Option<DeletionPhase>,
     is_prepared: bool,
     worst: UnitOutcome,
-    ending: Option<Ending>,
+    ending: Option<StepOutcome>,
     /// Steps that depend on this one.
     dependents: Vec<StepIx>,
     /// Steps that use this one's object, as long as they wait for it.
@@ -236,9 +236,9 @@ struct Lane {
 /// Order and outcomes of a run.
 #[derive(Debug)]
 pub(crate) struct Schedule {
-    mode: Mode,
-    steps: Steps<Step>,
-    units: Vec<Unit>,
+    mode: RunMode,
+    steps: Steps<ScheduledStep>,
+    units: Vec<ScheduledUnit>,
     lanes: Targets<Lane>,
     /// Targets where a unit may be able to start, because of a new place or a new unit. A run may have a thousand targets, and an
     /// event concerns few of them.
@@ -263,7 +263,7 @@ impl Schedule {
         Self { stops_on_failure: stops, ..self }
     }
 
-    /// Prepares the schedule to continue a run. The units that have `ended` follow as [`Event::Recorded`]. Those `in_flight` are
+    /// Prepares the schedule to continue a run. The units that have `ended` follow as [`ScheduleEvent::Recorded`]. Those `in_flight` are
     /// attempted again even if a failure stops the run. A cancel ends them, but for calls of adapters, which are only checked.
     #[must_use]
     pub(crate) fn resuming(
@@ -293,10 +293,10 @@ impl Schedule {
 
     /// Handles an event that happened at `now` and returns the resulting commands.
     #[must_use]
-    pub(crate) fn handle(&mut self, event: Event, now: Instant) -> Vec<Command> {
+    pub(crate) fn handle(&mut self, event: ScheduleEvent, now: Instant) -> Vec<Command> {
         let mut commands = Vec::new();
         match event {
-            Event::Recorded { step, target, outcome } => {
+            ScheduleEvent::Recorded { step, target, outcome } => {
                 if outcome == UnitOutcome::Failed {
                     self.failed.get_or_insert(step);
                 }
@@ -304,17 +304,17 @@ impl Schedule {
                 // The first command is to report the unit, which has been done.
                 commands.remove(0);
             }
-            Event::Begin => {
+            ScheduleEvent::Begin => {
                 self.is_replaying = false;
                 for unit in 0..self.units.len() as u32 {
                     self.make_ready(unit, &mut commands);
                 }
             }
-            Event::Prepared { step, target } => {
+            ScheduleEvent::Prepared { step, target } => {
                 let unit = self.unit(step, target);
                 self.prepared(unit, &mut commands);
             }
-            Event::Written { step, target } => {
+            ScheduleEvent::Written { step, target } => {
                 let unit = self.unit(step, target);
                 self.leave_flight(unit);
                 // The report may arrive after the end of its attempt, which has then failed.
@@ -322,21 +322,21 @@ impl Schedule {
                     self.pass_write(unit, &mut commands);
                 }
             }
-            Event::Ended { step, target, end } => {
+            ScheduleEvent::Ended { step, target, end } => {
                 let unit = self.unit(step, target);
                 self.ended(unit, end, now, &mut commands);
             }
-            Event::Woken { step, target } => {
+            ScheduleEvent::Woken { step, target } => {
                 let unit = self.unit(step, target);
                 if self.units[unit as usize].state == UnitState::Pausing {
                     self.enqueue(unit);
                 }
             }
-            Event::Limit { target, limit } => {
+            ScheduleEvent::Limit { target, limit } => {
                 self.lanes[target].limit = limit.max(1);
                 self.reopen(target);
             }
-            Event::Cancel => self.cancel(&mut commands),
+            ScheduleEvent::Cancel => self.cancel(&mut commands),
         }
         self.dispatch(now, &mut commands);
         if self.unsettled == 0 && !self.finished && !self.is_replaying {
@@ -373,22 +373,22 @@ impl Schedule {
     }
 
     pub(crate) fn is_withheld(&self, step: StepIx) -> bool {
-        matches!(self.steps[step].ending, Some(Ending::Withheld(_)))
+        matches!(self.steps[step].ending, Some(StepOutcome::Withheld(_)))
     }
 
     /// Returns how a step stands on the target, where a later step has a unit.
-    pub(crate) fn standing(&self, step: StepIx, target: Target) -> Standing {
-        let Step { units, ending, .. } = &self.steps[step];
+    pub(crate) fn predecessor_state(&self, step: StepIx, target: Target) -> PredecessorState {
+        let ScheduledStep { units, ending, .. } = &self.steps[step];
         let outcome = find(&self.units, units, target).and_then(|unit| match self.units[unit as usize].state {
             UnitState::Ended(outcome) => outcome,
             _ => None,
         });
         match (outcome, ending) {
-            (Some(UnitOutcome::Succeeded | UnitOutcome::NotReady), _) => Standing::Sound,
-            (Some(UnitOutcome::Failed), _) => Standing::Failed,
-            (Some(UnitOutcome::Indeterminate | UnitOutcome::Cancelled), _) => Standing::Missing,
-            (None, Some(Ending::Withheld(_) | Ending::Cancelled)) => Standing::Missing,
-            (None, _) => Standing::Sound,
+            (Some(UnitOutcome::Succeeded | UnitOutcome::NotReady), _) => PredecessorState::Sound,
+            (Some(UnitOutcome::Failed), _) => PredecessorState::Failed,
+            (Some(UnitOutcome::Indeterminate | UnitOutcome::Cancelled), _) => PredecessorState::Missing,
+            (None, Some(StepOutcome::Withheld(_) | StepOutcome::Cancelled)) => PredecessorState::Missing,
+            (None, _) => PredecessorState::Sound,
         }
     }
 
@@ -490,7 +490,7 @@ impl Schedule {
                 step: state.step,
                 target,
                 attempt: state.attempts,
-                answer_deadline: now + if left / 2 < shortest { left } else { left / 2 },
+                response_deadline: now + if left / 2 < shortest { left } else { left / 2 },
                 deadline,
             });
         }
@@ -506,34 +506,34 @@ impl Schedule {
         }
     }
 
-    fn ended(&mut self, unit: u32, end: End, now: Instant, commands: &mut Vec<Command>) {
+    fn ended(&mut self, unit: u32, end: AttemptOutcome, now: Instant, commands: &mut Vec<Command>) {
         self.leave_flight(unit);
         let state = &mut self.units[unit as usize];
         if !matches!(state.state, UnitState::Running { .. }) {
             return;
         }
         let outcome = match end {
-            End::Succeeded => UnitOutcome::Succeeded,
-            End::NotReady => UnitOutcome::NotReady,
-            End::Failed => {
+            AttemptOutcome::Succeeded => UnitOutcome::Succeeded,
+            AttemptOutcome::NotReady => UnitOutcome::NotReady,
+            AttemptOutcome::Failed => {
                 // After a cancel only a refusal counts as a failure: other attempts may have been cut short.
                 self.failed.get_or_insert(state.step);
                 UnitOutcome::Failed
             }
-            End::Indeterminate => UnitOutcome::Indeterminate,
-            End::Again { after, patience, lost } => {
+            AttemptOutcome::Indeterminate => UnitOutcome::Indeterminate,
+            AttemptOutcome::Again { after, retry_policy, lost } => {
                 state.lost |= lost;
                 let timeout = self.lanes[state.target].timeout;
                 let first = state.first_started.expect("a unit that ran has started");
-                let row = state.count(patience);
-                let latest = (row.since + patience.budget).min(first + timeout - shortest_attempt(timeout));
+                let row = state.count(retry_policy);
+                let latest = (row.since + retry_policy.budget).min(first + timeout - shortest_attempt(timeout));
                 let until = match after {
                     Some(asked) => Some(now + asked),
                     // If the next pause would exceed the patience, it is shortened,
                     // so that the last attempt comes when patience ends.
                     None => (now < latest).then(|| (now + backoff(state.step, state.attempts)).min(latest)),
                 };
-                let until = until.filter(|until| *until <= latest && row.tries < patience.tries);
+                let until = until.filter(|until| *until <= latest && row.tries < retry_policy.tries);
                 if let Some(until) = until.filter(|_| !self.cancelled) {
                     state.state = UnitState::Pausing;
                     commands.push(Command::Pause { step: state.step, target: state.target, until });
@@ -563,13 +563,13 @@ impl Schedule {
             // Before anything is released that may start now.
             self.stop(ix, commands);
         }
-        let withholds = self.mode == Mode::Execute;
+        let withholds = self.mode == RunMode::Execute;
         if withholds && outcome.holds_back() {
             // The step has not succeeded, whatever happens on the other clusters, so its dependents are withheld at once.
             self.withhold_dependents(ix, commands);
         }
         self.release(unit, commands);
-        if withholds && open == 0 && self.steps[ix].ending == Some(Ending::Succeeded) {
+        if withholds && open == 0 && self.steps[ix].ending == Some(StepOutcome::Succeeded) {
             for dependent in std::mem::take(&mut self.steps[ix].dependents) {
                 self.unblock(dependent, commands);
             }
@@ -587,9 +587,9 @@ impl Schedule {
         }
     }
 
-    fn settle(&mut self, ix: StepIx, ending: Ending, commands: &mut Vec<Command>) {
-        if self.mode == Mode::DryRun {
-            return self.settle_rehearsed(ix, ending, commands);
+    fn settle(&mut self, ix: StepIx, ending: StepOutcome, commands: &mut Vec<Command>) {
+        if self.mode == RunMode::DryRun {
+            return self.settle_dry_run(ix, ending, commands);
         }
         self.steps[ix].ending = Some(ending);
         self.unsettled -= 1;
@@ -598,7 +598,7 @@ impl Schedule {
 
     /// Settles a rehearsed step and reports what would have held it back. Then settles the dependents that have ended
     /// and only waited for this.
-    fn settle_rehearsed(&mut self, ix: StepIx, ending: Ending, commands: &mut Vec<Command>) {
+    fn settle_dry_run(&mut self, ix: StepIx, ending: StepOutcome, commands: &mut Vec<Command>) {
         let mut settling = vec![(ix, ending)];
         while let Some((ix, ending)) = settling.pop() {
             let would_be_withheld = self.would_be_withheld(ix);
@@ -620,7 +620,7 @@ impl Schedule {
     /// Returns the dependency, and the failure at the root, that would have held back a rehearsed step.
     fn would_be_withheld(&self, ix: StepIx) -> Option<Hold> {
         self.steps[ix].depends_on.iter().find_map(|&by| {
-            let Step { would_be_withheld, worst, .. } = &self.steps[by];
+            let ScheduledStep { would_be_withheld, worst, .. } = &self.steps[by];
             let root = would_be_withheld.map(|hold| hold.root);
             root.or((*worst == UnitOutcome::Failed).then_some(by)).map(|root| Hold { by, root })
         })
@@ -648,7 +648,7 @@ impl Schedule {
     /// Releases all that waits for a unit, which has ended.
     fn release(&mut self, unit: u32, commands: &mut Vec<Command>) {
         self.pass_write(unit, commands);
-        let Unit { step, target, state, .. } = self.units[unit as usize];
+        let ScheduledUnit { step, target, state, .. } = self.units[unit as usize];
         for (follower, edge) in std::mem::take(&mut self.units[unit as usize].followers) {
             if edge == Edge::Success && state != UnitState::Ended(Some(UnitOutcome::Succeeded)) {
                 self.units[follower as usize].kept_by.get_or_insert(step);
@@ -670,8 +670,8 @@ impl Schedule {
         let mut chain = vec![failed];
         let mut withheld = Vec::new();
         while let Some(by) = chain.pop() {
-            let Step { ending, worst, .. } = self.steps[by];
-            let root = if let Some(Ending::Withheld(Hold { root, .. })) = ending { root } else { by };
+            let ScheduledStep { ending, worst, .. } = self.steps[by];
+            let root = if let Some(StepOutcome::Withheld(Hold { root, .. })) = ending { root } else { by };
             let mut held = std::mem::take(&mut self.steps[by].dependents);
             // An object that is merely not ready has been written. A user that has begun did so under an earlier owner of the run.
             if by != failed || worst >= UnitOutcome::Indeterminate {
@@ -682,7 +682,7 @@ impl Schedule {
             }
             for dependent in held {
                 if self.steps[dependent].ending.is_none() {
-                    self.settle(dependent, Ending::Withheld(Hold { by, root }), commands);
+                    self.settle(dependent, StepOutcome::Withheld(Hold { by, root }), commands);
                     chain.push(dependent);
                     withheld.push(dependent);
                 }
@@ -695,7 +695,8 @@ impl Schedule {
     }
 
     fn has_begun(&self, step: StepIx) -> bool {
-        let is_begun = |unit: &Unit| unit.attempts > 0 || unit.is_inherited || unit.state == UnitState::Preparing;
+        let is_begun =
+            |unit: &ScheduledUnit| unit.attempts > 0 || unit.is_inherited || unit.state == UnitState::Preparing;
         self.steps[step].units.clone().any(|unit| is_begun(&self.units[unit as usize]))
     }
 
@@ -709,7 +710,7 @@ impl Schedule {
 
     /// Stops the run because of a step that did not succeed, if it is to stop then. Its dependents are withheld as ever.
     fn stop(&mut self, failed: StepIx, commands: &mut Vec<Command>) {
-        if !self.stops_on_failure || self.mode == Mode::DryRun {
+        if !self.stops_on_failure || self.mode == RunMode::DryRun {
             return;
         }
         self.cancelled = true;
@@ -737,7 +738,7 @@ impl Schedule {
             }
             let units = self.steps[ix].units.clone();
             if !self.has_begun(ix) {
-                self.settle(ix, Ending::Cancelled, commands);
+                self.settle(ix, StepOutcome::Cancelled, commands);
                 self.end_units(ix, commands);
                 continue;
             }
@@ -759,13 +760,13 @@ impl Schedule {
     }
 }
 
-impl Unit {
+impl ScheduledUnit {
     /// Counts an attempt that ended in a way with this patience, and returns the current row.
-    fn count(&mut self, patience: Patience) -> Row {
+    fn count(&mut self, retry_policy: RetryPolicy) -> RetryStreak {
         let since = self.last_started.expect("a unit that ran has started");
         let row = match self.row {
-            Some(row) if row.patience == patience => Row { tries: row.tries + 1, ..row },
-            _ => Row { patience, since, tries: 1 },
+            Some(row) if row.retry_policy == retry_policy => RetryStreak { tries: row.tries + 1, ..row },
+            _ => RetryStreak { retry_policy, since, tries: 1 },
         };
         *self.row.insert(row)
     }
@@ -777,7 +778,7 @@ impl Unit {
 }
 
 /// Returns the unit with this target among those of a step.
-fn find(units: &[Unit], of_step: &std::ops::Range<u32>, target: Target) -> Option<u32> {
+fn find(units: &[ScheduledUnit], of_step: &std::ops::Range<u32>, target: Target) -> Option<u32> {
     // Most steps are carried out on all clusters.
     if let Target::Cluster(cluster) = target {
         let usual = of_step.start + u32::from(cluster.0);

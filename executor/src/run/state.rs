@@ -6,15 +6,15 @@ use crate::policy::responses::failure::{Failure, Reason};
 
 /// What remains of one piece of work on a cluster: a step, a chart, or the deletion of a left-over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub(crate) struct WorkResult {
     /// Whether the cluster is as the plan asks, as far as this piece goes.
     pub(crate) is_reached: bool,
-    pub(crate) effect: Effect,
+    pub(crate) effect: ClusterEffect,
 }
 
 /// Ordered by how much it says about the cluster as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Effect {
+pub(crate) enum ClusterEffect {
     #[default]
     None,
     Reverted,
@@ -24,35 +24,37 @@ pub(crate) enum Effect {
 
 /// What the states depend on, beside the marks.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Run {
+pub(crate) struct RunFacts {
     pub(crate) undeploys: bool,
     pub(crate) has_succeeded: bool,
     pub(crate) is_rolled_back: bool,
 }
 
-impl Mark {
+impl WorkResult {
     /// Returns the mark of a result.
     pub(crate) fn of(outcome: Outcome, change: Change, error: Option<&v1::Failure>) -> Self {
-        let effect = match (outcome, change, error.map(|it| Failure::recorded(it).reason)) {
-            (Outcome::Indeterminate, ..) => Effect::Unknown,
-            (_, Change::Created | Change::Configured | Change::Removed | Change::Acknowledged, _) => Effect::Changed,
+        let effect = match (outcome, change, error.map(|failure| Failure::recorded(failure).reason)) {
+            (Outcome::Indeterminate, ..) => ClusterEffect::Unknown,
+            (_, Change::Created | Change::Configured | Change::Removed | Change::Acknowledged, _) => {
+                ClusterEffect::Changed
+            }
             // The deletion has begun.
-            (_, _, Some(Reason::FinalizersPending)) => Effect::Changed,
+            (_, _, Some(Reason::FinalizersPending)) => ClusterEffect::Changed,
             // Neither says how far it got.
-            (_, _, Some(Reason::AdapterFailed | Reason::ChartFailed)) => Effect::Unknown,
-            _ => Effect::None,
+            (_, _, Some(Reason::AdapterFailed | Reason::ChartFailed)) => ClusterEffect::Unknown,
+            _ => ClusterEffect::None,
         };
         Self { is_reached: error.is_none(), effect }
     }
 
     /// Returns the mark after a rollback. `result` is `None` if that found nothing to revert.
     pub(crate) fn reverted(self, result: Option<&v1::TargetResult>) -> Self {
-        let effect = match (result.map(|it| (it.outcome(), it.change())), self.effect) {
+        let effect = match (result.map(|result| (result.outcome(), result.change())), self.effect) {
             // The write was refused, so whatever the rollback has met is not the run's.
-            (Some((Outcome::Succeeded, Change::Unchanged)) | None, Effect::None) => return self,
-            (None, Effect::Unknown) => Effect::None,
-            (Some((Outcome::Succeeded, _)) | None, _) => Effect::Reverted,
-            (Some((Outcome::Indeterminate, _)), Effect::Changed) => Effect::Unknown,
+            (Some((Outcome::Succeeded, Change::Unchanged)) | None, ClusterEffect::None) => return self,
+            (None, ClusterEffect::Unknown) => ClusterEffect::None,
+            (Some((Outcome::Succeeded, _)) | None, _) => ClusterEffect::Reverted,
+            (Some((Outcome::Indeterminate, _)), ClusterEffect::Changed) => ClusterEffect::Unknown,
             (Some((Outcome::Cancelled, _)), _) => return self,
             (Some(_), effect) => effect,
         };
@@ -66,20 +68,20 @@ impl Mark {
 }
 
 /// Returns the state of a cluster from all of its marks together; `None` if the run had nothing to do there.
-pub(crate) fn of_cluster(mark: Option<Mark>, run: Run) -> State {
+pub(crate) fn of_cluster(work_result: Option<WorkResult>, run: RunFacts) -> State {
     let goal = if run.undeploys { State::Undeployed } else { State::Deployed };
-    match mark.unwrap_or(Mark { is_reached: run.has_succeeded, effect: Effect::None }) {
-        Mark { effect: Effect::Unknown, .. } => State::Unknown,
-        Mark { effect: Effect::Reverted, .. } => State::RolledBack,
-        Mark { effect: Effect::Changed, is_reached: false } => State::PartlyChanged,
-        Mark { effect: Effect::None, is_reached } if !is_reached || run.is_rolled_back => State::Untouched,
-        Mark { .. } => goal,
+    match work_result.unwrap_or(WorkResult { is_reached: run.has_succeeded, effect: ClusterEffect::None }) {
+        WorkResult { effect: ClusterEffect::Unknown, .. } => State::Unknown,
+        WorkResult { effect: ClusterEffect::Reverted, .. } => State::RolledBack,
+        WorkResult { effect: ClusterEffect::Changed, is_reached: false } => State::PartlyChanged,
+        WorkResult { effect: ClusterEffect::None, is_reached } if !is_reached || run.is_rolled_back => State::Untouched,
+        WorkResult { .. } => goal,
     }
 }
 
 /// Returns the state over all clusters.
-pub(crate) fn of_run(marks: &[Option<Mark>], run: Run) -> State {
-    of_cluster(marks.iter().flatten().copied().reduce(Mark::and), run)
+pub(crate) fn of_run(work_results: &[Option<WorkResult>], run: RunFacts) -> State {
+    of_cluster(work_results.iter().flatten().copied().reduce(WorkResult::and), run)
 }
 
 #[cfg(test)]
@@ -88,7 +90,7 @@ mod tests {
 
     use super::*;
 
-    const ROLLED_BACK: Run = Run { undeploys: false, has_succeeded: false, is_rolled_back: true };
+    const ROLLED_BACK: RunFacts = RunFacts { undeploys: false, has_succeeded: false, is_rolled_back: true };
 
     fn result(outcome: Outcome, change: Change) -> v1::TargetResult {
         v1::TargetResult { outcome: outcome.into(), change: change.into(), ..Default::default() }
@@ -97,10 +99,10 @@ mod tests {
     #[test]
     fn rollback_clears_only_what_it_has_reverted_or_found_absent() {
         let error = v1::Failure { reason: "INVALID".into(), ..Default::default() };
-        let written = Mark::of(Outcome::Succeeded, Change::Configured, None);
-        let refused = Mark::of(Outcome::Failed, Change::Unspecified, Some(&error));
-        let lost = Mark::of(Outcome::Indeterminate, Change::Unspecified, Some(&error));
-        for (mark, revert, state) in [
+        let written = WorkResult::of(Outcome::Succeeded, Change::Configured, None);
+        let refused = WorkResult::of(Outcome::Failed, Change::Unspecified, Some(&error));
+        let lost = WorkResult::of(Outcome::Indeterminate, Change::Unspecified, Some(&error));
+        for (work_result, revert, state) in [
             (written, Some(Outcome::Succeeded), State::RolledBack),
             (written, Some(Outcome::Failed), State::PartlyChanged),
             (written, Some(Outcome::Indeterminate), State::Unknown),
@@ -112,7 +114,11 @@ mod tests {
             (lost, Some(Outcome::Cancelled), State::Unknown),
         ] {
             let revert = revert.map(|outcome| result(outcome, Change::Configured));
-            assert_eq!(of_cluster(Some(mark.reverted(revert.as_ref())), ROLLED_BACK), state, "{mark:?} {revert:?}");
+            assert_eq!(
+                of_cluster(Some(work_result.reverted(revert.as_ref())), ROLLED_BACK),
+                state,
+                "{work_result:?} {revert:?}"
+            );
         }
     }
 
@@ -121,19 +127,19 @@ mod tests {
 
         #[test]
         fn run_claims_no_more_than_each_of_its_clusters(
-            marks in prop::collection::vec((any::<bool>(), 0..4_usize), 1..5),
+            work_results in prop::collection::vec((any::<bool>(), 0..4_usize), 1..5),
             is_rolled_back in any::<bool>(),
         ) {
-            let effects = [Effect::None, Effect::Reverted, Effect::Changed, Effect::Unknown];
-            let mark = |(is_reached, ix): (bool, usize)| Some(Mark { is_reached: is_reached && ix != 1, effect: effects[ix] });
-            let marks = Vec::from_iter(marks.into_iter().map(mark));
-            let run = Run { is_rolled_back, ..ROLLED_BACK };
-            let states: Vec<_> = marks.iter().map(|mark| of_cluster(*mark, run)).collect();
-            let remains = marks.iter().flatten().any(|mark| mark.effect >= Effect::Changed);
-            match of_run(&marks, run) {
+            let effects = [ClusterEffect::None, ClusterEffect::Reverted, ClusterEffect::Changed, ClusterEffect::Unknown];
+            let work_result = |(is_reached, ix): (bool, usize)| Some(WorkResult { is_reached: is_reached && ix != 1, effect: effects[ix] });
+            let work_results = Vec::from_iter(work_results.into_iter().map(work_result));
+            let run = RunFacts { is_rolled_back, ..ROLLED_BACK };
+            let states: Vec<_> = work_results.iter().map(|work_result| of_cluster(*work_result, run)).collect();
+            let remains = work_results.iter().flatten().any(|work_result| work_result.effect >= ClusterEffect::Changed);
+            match of_run(&work_results, run) {
                 State::Unknown => prop_assert!(states.contains(&State::Unknown)),
                 _ if states.contains(&State::Unknown) => prop_assert!(false, "{states:?}"),
-                State::Deployed => prop_assert!(marks.iter().flatten().all(|mark| mark.is_reached)),
+                State::Deployed => prop_assert!(work_results.iter().flatten().all(|work_result| work_result.is_reached)),
                 State::RolledBack => prop_assert!(!remains && states.contains(&State::RolledBack)),
                 State::Untouched => prop_assert!(!remains && !states.contains(&State::RolledBack)),
                 state => prop_assert!(state == State::PartlyChanged && remains),

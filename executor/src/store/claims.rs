@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use super::{
-    COMMAND, Claim, Claimed, Error, Open, Owners, Store,
+    COMMAND, Claimed, Error, FormerOwnerCounts, OpenRun, RunClaim, Store,
     database::{
+        SqlParameters,
         Value::{self, Blob, Int, Text},
-        Values,
     },
     digest,
-    keys::Place,
+    keys::ValueLocation,
     millis,
-    pool::Work,
+    pool::ConnectionPurpose,
 };
 
-/// Selects the run of a claim, given [`Claim::values`], while the claim is valid.
+/// Selects the run of a claim, given [`RunClaim::values`], while the claim is valid.
 const HELD: &str = "number = $1 AND id = $2 AND epoch = $3 AND owner IS NOT NULL AND finished IS NULL";
 
-impl Claim {
+impl RunClaim {
     /// The id is checked too: a database that was restored from a backup gives its numbers out again.
     pub(super) fn values(&self) -> [Value<'_>; 3] {
         [Int(self.number), Text(&self.run_id), Int(self.epoch.into())]
@@ -40,17 +40,17 @@ impl Store {
     }
 
     /// Lets a claim expire `term` from now.
-    pub(crate) async fn renew(&self, claim: &Claim, term: Duration) -> Result<(), Error> {
+    pub(crate) async fn renew(&self, claim: &RunClaim, term: Duration) -> Result<(), Error> {
         let sql = format!("UPDATE runs SET expires = {{now}} + $4 WHERE {HELD}");
         let [number, id, epoch] = claim.values();
-        let mut session = self.database.session(Work::Renew).await?;
+        let mut session = self.database.session(ConnectionPurpose::Renew).await?;
         held(session.execute(&sql, &[number, id, epoch, Int(millis(term))]).await?)
     }
 
     /// Renews claims in one transaction, and reports for each whether it was renewed. One whose row is being written is left out, so
     /// that it does not hold up the others.
-    pub(crate) async fn renew_all(&self, claims: &[Claim], term: Duration) -> Result<Vec<bool>, Error> {
-        let mut values = Values(vec![Int(millis(term))]);
+    pub(crate) async fn renew_all(&self, claims: &[RunClaim], term: Duration) -> Result<Vec<bool>, Error> {
+        let mut values = SqlParameters(vec![Int(millis(term))]);
         let rows: Vec<_> = claims.iter().map(|claim| values.list(claim.values())).collect();
         let sql = format!(
             "UPDATE runs SET expires = {{now}} + $1 WHERE number IN (SELECT number FROM runs \
@@ -58,26 +58,27 @@ impl Store {
              RETURNING id, epoch",
             rows.join(", ")
         );
-        let renewed = self.database.session(Work::Renew).await?.rows::<(String, i64)>(&sql, &values.0).await?;
+        let renewed =
+            self.database.session(ConnectionPurpose::Renew).await?.rows::<(String, i64)>(&sql, &values.0).await?;
         Ok(claims.iter().map(|claim| renewed.contains(&(claim.run_id.clone(), claim.epoch.into()))).collect())
     }
 
     /// Records that a new owner begins to work on a run, and returns what became of the earlier ones. This is no part of the claim,
     /// whose response may be lost: its executor would count as lost without ever having known of the run.
-    pub(crate) async fn enter(&self, claim: &Claim) -> Result<Owners, Error> {
+    pub(crate) async fn enter(&self, claim: &RunClaim) -> Result<FormerOwnerCounts, Error> {
         let mut session = self.database.writer().await?;
         let sql = format!("INSERT INTO run_owners (run, epoch) SELECT number, epoch FROM runs WHERE {HELD}");
         held(session.execute(&sql, &claim.values()).await?)?;
         let [number, _, epoch] = claim.values();
         let all =
             session.numbers("SELECT failed FROM run_owners WHERE run = $1 AND epoch < $2", &[number, epoch]).await?;
-        let count = |failed: i64| all.iter().filter(|it| **it == failed).count() as u32;
-        Ok(Owners { lost: count(0), failed: count(1) })
+        let count = |failed: i64| all.iter().filter(|owner_failed| **owner_failed == failed).count() as u32;
+        Ok(FormerOwnerCounts { lost: count(0), failed: count(1) })
     }
 
     /// Records that an owner has left a run and was not lost, also if another one has it by now. `has_failed` states that it could
     /// not continue the run.
-    pub(crate) async fn leave(&self, claim: &Claim, has_failed: bool) -> Result<(), Error> {
+    pub(crate) async fn abandon(&self, claim: &RunClaim, has_failed: bool) -> Result<(), Error> {
         let change = if has_failed { "UPDATE run_owners SET failed = 1" } else { "DELETE FROM run_owners" };
         let sql =
             format!("{change} WHERE run = (SELECT number FROM runs WHERE number = $1 AND id = $2) AND epoch = $3");
@@ -85,7 +86,7 @@ impl Store {
     }
 
     /// Gives a run up. Any executor can claim it at once.
-    pub(crate) async fn release(&self, claim: &Claim) -> Result<(), Error> {
+    pub(crate) async fn release(&self, claim: &RunClaim) -> Result<(), Error> {
         let sql = format!("UPDATE runs SET owner = NULL, expires = 0 WHERE {HELD}");
         held(self.change(&sql, &claim.values()).await?)
     }
@@ -110,7 +111,7 @@ impl Store {
         let row = session.row::<(i64, String, i64, Option<Vec<u8>>)>(&sql, &values).await?;
         Ok(row.map(|(number, run_id, epoch, cancel)| Claimed {
             cancel: cancel.map(|reason| self.reason(&run_id, reason)),
-            claim: Claim { run_id, epoch: epoch.try_into().unwrap_or(u32::MAX), number },
+            claim: RunClaim { run_id, epoch: epoch.try_into().unwrap_or(u32::MAX), number },
         }))
     }
 
@@ -122,11 +123,11 @@ impl Store {
     }
 
     /// Returns all runs in progress, with the cancels for `owner`.
-    pub(crate) async fn open_runs(&self, owner: &str) -> Result<Vec<Open>, Error> {
+    pub(crate) async fn open_runs(&self, owner: &str) -> Result<Vec<OpenRun>, Error> {
         let sql = "SELECT id, last_sequence, expires - {now}, CASE WHEN owner = $1 THEN cancel END FROM runs WHERE finished IS NULL";
         let rows: Vec<(String, i64, i64, Option<Vec<u8>>)> =
-            self.database.session(Work::Poll).await?.rows(sql, &[Text(owner)]).await?;
-        let runs = rows.into_iter().map(|(run_id, last_sequence, left, cancel)| Open {
+            self.database.session(ConnectionPurpose::Poll).await?.rows(sql, &[Text(owner)]).await?;
+        let runs = rows.into_iter().map(|(run_id, last_sequence, left, cancel)| OpenRun {
             last_sequence: last_sequence.unsigned_abs(),
             is_abandoned: left <= 0,
             cancel: cancel.map(|reason| self.reason(&run_id, reason)),
@@ -158,8 +159,8 @@ pub(super) fn request(request_id: &str) -> [u8; 16] {
     digest(&["request", request_id])
 }
 
-fn place_of_reason(run_id: &str) -> Place<'_> {
-    Place { of: run_id, kind: "cancel", position: 0 }
+fn place_of_reason(run_id: &str) -> ValueLocation<'_> {
+    ValueLocation { of: run_id, kind: "cancel", position: 0 }
 }
 
 fn held(changed: u64) -> Result<(), Error> {

@@ -14,9 +14,9 @@ use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 
 use super::{Error, location::Location, postgres, sqlite};
 
-pub(super) enum Connection {
-    Sqlite(sqlite::Connection),
-    Postgres(Box<postgres::Connection>),
+pub(super) enum DatabaseConnection {
+    Sqlite(sqlite::SqliteConnection),
+    Postgres(Box<postgres::PostgresConnection>),
 }
 
 /// A parameter of a statement.
@@ -30,14 +30,14 @@ pub(super) enum Value<'a> {
 }
 
 /// A tuple that a row of either database can be read into.
-pub(super) trait Row: Sized + Send + 'static {
+pub(super) trait FromRow: Sized + Send + 'static {
     fn of_sqlite(row: &rusqlite::Row<'_>) -> Result<Self, rusqlite::Error>;
     fn of_postgres(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error>;
 }
 
 macro_rules! rows {
     ($(($($name:ident $column:literal),+))+) => {$(
-        impl<$($name: FromSql + FromSqlOwned + Send + 'static),+> Row for ($($name,)+) {
+        impl<$($name: FromSql + FromSqlOwned + Send + 'static),+> FromRow for ($($name,)+) {
             fn of_sqlite(row: &rusqlite::Row<'_>) -> Result<Self, rusqlite::Error> {
                 Ok(($(row.get::<usize, $name>($column)?,)+))
             }
@@ -53,7 +53,7 @@ rows! { (A 0) (A 0, B 1) (A 0, B 1, C 2) (A 0, B 1, C 2, D 3) (A 0, B 1, C 2, D 
 
 /// An error as a driver reports it.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum DriverError {
     #[error(transparent)]
     Sqlite(#[from] sqlite::Error),
     #[error(transparent)]
@@ -63,19 +63,19 @@ pub(super) enum Failure {
     Value(String),
 }
 
-impl From<tokio_postgres::Error> for Failure {
+impl From<tokio_postgres::Error> for DriverError {
     fn from(error: tokio_postgres::Error) -> Self {
         Self::Postgres(error.into())
     }
 }
 
-pub(super) type Statement<'a, T> = BoxFuture<'a, Result<T, Failure>>;
+pub(super) type Statement<'a, T> = BoxFuture<'a, Result<T, DriverError>>;
 
-impl Connection {
+impl DatabaseConnection {
     pub(super) fn open(location: &Location, limit: Duration) -> Statement<'_, Self> {
         Box::pin(async move {
             match location {
-                Location::Sqlite(path) => Ok(Self::Sqlite(sqlite::Connection::open(path).await?)),
+                Location::Sqlite(path) => Ok(Self::Sqlite(sqlite::SqliteConnection::open(path).await?)),
                 Location::Postgres(server) => Ok(Self::Postgres(Box::new(server.connect(limit).await?))),
             }
         })
@@ -97,13 +97,15 @@ impl Connection {
         })
     }
 
-    pub(super) fn rows<'a, T: Row>(&'a mut self, sql: String, values: &'a [Value<'_>]) -> Statement<'a, Vec<T>> {
+    pub(super) fn rows<'a, T: FromRow>(&'a mut self, sql: String, values: &'a [Value<'_>]) -> Statement<'a, Vec<T>> {
         Box::pin(async move {
             match self {
                 Self::Sqlite(file) => Ok(file.rows(sql, owned(values), T::of_sqlite).await?),
                 Self::Postgres(server) => {
                     let rows = server.client.query_typed(&sql, &typed(values)).await?;
-                    rows.iter().map(|row| T::of_postgres(row).map_err(|error| Failure::Value(chain(&error)))).collect()
+                    rows.iter()
+                        .map(|row| T::of_postgres(row).map_err(|error| DriverError::Value(chain(&error))))
+                        .collect()
                 }
             }
         })
@@ -145,7 +147,7 @@ fn typed<'a>(values: &'a [Value<'_>]) -> Vec<(&'a (dyn ToSql + Sync), Type)> {
     typed.collect()
 }
 
-impl Failure {
+impl DriverError {
     pub(super) fn is_read_only(&self) -> bool {
         matches!(self, Self::Postgres(error) if error.code() == "25006")
     }
@@ -156,7 +158,7 @@ impl Failure {
         let cause = match self {
             Self::Postgres(error) if let Some(cause) = error.cause_in_handshake() => cause.to_owned(),
             Self::Postgres(postgres::Error::Driver(error)) => {
-                error.as_db_error().map_or_else(|| chain(error), |it| it.message().to_owned())
+                error.as_db_error().map_or_else(|| chain(error), |database_error| database_error.message().to_owned())
             }
             other => other.to_string(),
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     Error, Store,
     database::{
-        Session,
+        DatabaseSession,
         Value::{self, Text},
     },
     index::insert,
@@ -38,7 +38,11 @@ impl Store {
 }
 
 /// Records the contexts of a new run.
-pub(super) async fn record(session: &mut Session<'_>, run: i64, contexts: &BTreeSet<String>) -> Result<(), Error> {
+pub(super) async fn record(
+    session: &mut DatabaseSession<'_>,
+    run: i64,
+    contexts: &BTreeSet<String>,
+) -> Result<(), Error> {
     let names: Vec<_> = contexts.iter().map(|name| (run, name.clone().into_bytes())).collect();
     insert(session, "run_contexts (run, context)", &names).await
 }

@@ -7,9 +7,9 @@ use tokio::time::timeout;
 pub(super) use super::connection::Value;
 use super::{
     Error,
-    connection::{Connection, Row, Statement},
+    connection::{DatabaseConnection, FromRow, Statement},
     location::Location,
-    pool::{Pool, Taken, Work},
+    pool::{BorrowedConnection, ConnectionPurpose, Pool},
     sqlite::BUSY_TIMEOUT,
 };
 
@@ -67,18 +67,18 @@ pub(super) struct Database {
 
 /// A connection in use. If it is dropped in a statement or a transaction, or after an error, it is closed, which rolls
 /// the transaction back.
-pub(super) struct Session<'a> {
+pub(super) struct DatabaseSession<'a> {
     database: &'a Database,
     /// Absent only while it is dropped.
-    taken: Option<Taken>,
-    state: State,
+    taken: Option<BorrowedConnection>,
+    state: SessionState,
     in_transaction: bool,
     /// Time limit for each statement.
     limit: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum SessionState {
     Ready,
     InStatement,
     Failed,
@@ -86,7 +86,7 @@ enum State {
 
 /// The parameters of a statement that is put together.
 #[derive(Default)]
-pub(super) struct Values<'a>(pub(super) Vec<Value<'a>>);
+pub(super) struct SqlParameters<'a>(pub(super) Vec<Value<'a>>);
 
 impl Database {
     pub(super) fn new(location: Location) -> Self {
@@ -95,27 +95,27 @@ impl Database {
     }
 
     /// Returns a session for statements that read.
-    pub(super) async fn reader(&self) -> Result<Session<'_>, Error> {
-        self.session(Work::Read).await
+    pub(super) async fn reader(&self) -> Result<DatabaseSession<'_>, Error> {
+        self.session(ConnectionPurpose::Read).await
     }
 
     /// Returns a session in which each statement is a transaction.
-    pub(super) async fn writer(&self) -> Result<Session<'_>, Error> {
-        self.session(Work::Write).await
+    pub(super) async fn writer(&self) -> Result<DatabaseSession<'_>, Error> {
+        self.session(ConnectionPurpose::Write).await
     }
 
     /// Begins a transaction whose statements all read the same state.
-    pub(super) async fn snapshot(&self) -> Result<Session<'_>, Error> {
+    pub(super) async fn snapshot(&self) -> Result<DatabaseSession<'_>, Error> {
         self.reader().await?.begin(self.dialect.begin_snapshot).await
     }
 
     /// Begins a transaction that writes.
-    pub(super) async fn transaction(&self) -> Result<Session<'_>, Error> {
+    pub(super) async fn transaction(&self) -> Result<DatabaseSession<'_>, Error> {
         self.writer().await?.begin(self.dialect.begin).await
     }
 
     /// Begins a transaction whose statements may take `limit`, and that waits for those of its like in all executors.
-    pub(super) async fn maintenance(&self, limit: Duration) -> Result<Session<'_>, Error> {
+    pub(super) async fn maintenance(&self, limit: Duration) -> Result<DatabaseSession<'_>, Error> {
         let mut session = self.transaction().await?;
         session.limit = limit;
         if matches!(self.location, Location::Postgres(_)) {
@@ -135,14 +135,20 @@ impl Database {
         self.location.damaged(what)
     }
 
-    pub(super) async fn session(&self, work: Work) -> Result<Session<'_>, Error> {
+    pub(super) async fn session(&self, work: ConnectionPurpose) -> Result<DatabaseSession<'_>, Error> {
         let location = &self.location;
         let limit = self.dialect.limit;
         let session = async {
             let closed = |_| Error::Unavailable(format!("the store {location} has been closed"));
             let place = self.pool.place(work).await.map_err(closed)?;
             let taken = self.pool.take(place, location, limit).await.map_err(|failure| failure.explain(location))?;
-            Ok(Session { database: self, taken: Some(taken), state: State::Ready, in_transaction: false, limit })
+            Ok(DatabaseSession {
+                database: self,
+                taken: Some(taken),
+                state: SessionState::Ready,
+                in_transaction: false,
+                limit,
+            })
         };
         timeout(limit, Box::pin(session)).await.map_err(|_| self.late(limit))?
     }
@@ -156,19 +162,19 @@ impl Database {
     }
 }
 
-impl Session<'_> {
+impl DatabaseSession<'_> {
     /// Runs a statement, and returns the number of rows that it changed.
     pub(super) async fn execute(&mut self, sql: &str, values: &[Value<'_>]) -> Result<u64, Error> {
         self.run(sql, values, |connection, sql| connection.execute(sql, values)).await
     }
 
     /// Runs a statement, and returns its rows.
-    pub(super) async fn rows<T: Row>(&mut self, sql: &str, values: &[Value<'_>]) -> Result<Vec<T>, Error> {
+    pub(super) async fn rows<T: FromRow>(&mut self, sql: &str, values: &[Value<'_>]) -> Result<Vec<T>, Error> {
         self.run(sql, values, |connection, sql| connection.rows(sql, values)).await
     }
 
     /// Runs a statement that returns one row or none.
-    pub(super) async fn row<T: Row>(&mut self, sql: &str, values: &[Value<'_>]) -> Result<Option<T>, Error> {
+    pub(super) async fn row<T: FromRow>(&mut self, sql: &str, values: &[Value<'_>]) -> Result<Option<T>, Error> {
         Ok(self.rows(sql, values).await?.pop())
     }
 
@@ -179,7 +185,7 @@ impl Session<'_> {
 
     /// Runs statements without parameters.
     pub(super) async fn script(&mut self, sql: &str) -> Result<(), Error> {
-        self.run(sql, &[], Connection::script).await
+        self.run(sql, &[], DatabaseConnection::script).await
     }
 
     pub(super) async fn commit(self) -> Result<(), Error> {
@@ -212,7 +218,7 @@ impl Session<'_> {
         &'s mut self,
         sql: &str,
         values: &[Value<'_>],
-        statement: impl FnOnce(&'s mut Connection, String) -> Statement<'s, T>,
+        statement: impl FnOnce(&'s mut DatabaseConnection, String) -> Statement<'s, T>,
     ) -> futures::future::BoxFuture<'s, Result<T, Error>> {
         for value in values {
             if let Value::Blob(bytes) = value {
@@ -224,19 +230,21 @@ impl Session<'_> {
         let state = &mut self.state;
         let location = &database.location;
         let lost = move || Error::Unavailable(format!("the connection to the store {location} was lost; try again"));
-        let Some(Taken { connection, dead, .. }) = self.taken.as_mut().filter(|_| *state == State::Ready) else {
+        let Some(BorrowedConnection { connection, dead, .. }) =
+            self.taken.as_mut().filter(|_| *state == SessionState::Ready)
+        else {
             return Box::pin(std::future::ready(Err(lost())));
         };
-        let host = if let Connection::Postgres(it) = connection { it.host } else { 0 };
+        let host = if let DatabaseConnection::Postgres(postgres) = connection { postgres.host } else { 0 };
         let statement = statement(
             connection,
             database.dialect.words.iter().fold(sql.to_owned(), |sql, (name, word)| sql.replace(name, word)),
         );
-        *state = State::InStatement;
+        *state = SessionState::InStatement;
         Box::pin(async move {
             let result = timeout(limit, dead.run_until_cancelled(statement)).await;
             let result = result.map_err(|_| database.late(limit))?.ok_or_else(lost)?;
-            *state = if result.is_ok() { State::Ready } else { State::Failed };
+            *state = if result.is_ok() { SessionState::Ready } else { SessionState::Failed };
             // After a failover, new connections may lead to the new primary.
             if let (Err(failure), Location::Postgres(server)) = (&result, location)
                 && failure.is_read_only()
@@ -249,17 +257,19 @@ impl Session<'_> {
     }
 }
 
-impl Drop for Session<'_> {
+impl Drop for DatabaseSession<'_> {
     fn drop(&mut self) {
         match self.taken.take() {
-            Some(taken) if self.state == State::Ready && !self.in_transaction => self.database.pool.put_back(taken),
-            Some(taken) => taken.discard(self.state == State::InStatement),
+            Some(taken) if self.state == SessionState::Ready && !self.in_transaction => {
+                self.database.pool.put_back(taken)
+            }
+            Some(taken) => taken.discard(self.state == SessionState::InStatement),
             None => {}
         }
     }
 }
 
-impl<'a> Values<'a> {
+impl<'a> SqlParameters<'a> {
     /// Adds a parameter, and returns what stands for it in the statement.
     pub(super) fn add(&mut self, value: Value<'a>) -> String {
         self.0.push(value);

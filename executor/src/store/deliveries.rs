@@ -6,8 +6,8 @@ use super::{
     Error, Store, Subscriber,
     database::Value::{Blob, Int},
     millis,
-    pool::Work,
-    rollouts::Key,
+    pool::ConnectionPurpose,
+    rollouts::RolloutKey,
 };
 
 /// Age up to which an event is sent. A rollout that still has one for a webhook is kept that long, whatever the retention is.
@@ -17,14 +17,14 @@ const OF_DELIVERY: &str = "webhook = $1 AND rollout = $2";
 /// A rollout whose log has rows that a webhook has not had.
 pub(crate) struct Delivery {
     subscriber: Subscriber,
-    pub(crate) rollout: Key,
+    pub(crate) rollout: RolloutKey,
     /// Number of rows that it has had.
     pub(crate) done: i64,
 }
 
 /// What becomes of a claim.
 #[derive(Clone, Copy)]
-pub(crate) enum Claim {
+pub(crate) enum DeliveryClaimUpdate {
     /// It lasts for this time from now.
     Renewed(Duration),
     Released,
@@ -37,8 +37,8 @@ impl Store {
     pub(crate) async fn due_deliveries(&self, subscriber: Subscriber) -> Result<Vec<Delivery>, Error> {
         let sql = "SELECT number, id, had.version FROM webhook_deliveries AS had JOIN rollouts ON number = rollout \
                    WHERE webhook = $1 AND had.version < rollouts.version ORDER BY expires, number";
-        let rows = self.database.session(Work::Poll).await?.rows(sql, &[Blob(&subscriber)]).await?;
-        let delivery = |(number, id, done)| Delivery { subscriber, rollout: Key { number, id }, done };
+        let rows = self.database.session(ConnectionPurpose::Poll).await?.rows(sql, &[Blob(&subscriber)]).await?;
+        let delivery = |(number, id, done)| Delivery { subscriber, rollout: RolloutKey { number, id }, done };
         Ok(rows.into_iter().map(delivery).collect())
     }
 
@@ -64,12 +64,12 @@ impl Store {
         &self,
         delivery: &Delivery,
         done: i64,
-        claim: Option<Claim>,
+        claim: Option<DeliveryClaimUpdate>,
     ) -> Result<(), Error> {
         let expires = match claim {
-            Some(Claim::Renewed(term)) => format!("{{now}} + {}", millis(term)),
-            Some(Claim::Released) => "0".to_owned(),
-            Some(Claim::Failed) => "{now}".to_owned(),
+            Some(DeliveryClaimUpdate::Renewed(term)) => format!("{{now}} + {}", millis(term)),
+            Some(DeliveryClaimUpdate::Released) => "0".to_owned(),
+            Some(DeliveryClaimUpdate::Failed) => "{now}".to_owned(),
             None => "expires".to_owned(),
         };
         // Another executor may have got further meanwhile.

@@ -9,9 +9,8 @@ use switchyard_proto::v1::{self, execute_response::Event};
 use super::{
     Error, Store,
     database::{
-        Session,
+        DatabaseSession, SqlParameters,
         Value::{Blob, Int},
-        Values,
     },
     deliveries, digest, millis,
 };
@@ -66,7 +65,7 @@ impl Store {
                 for deployment in deployments {
                     spare.extend(keep(&mut session, &deployment, run, operation).await?);
                 }
-                let (list, values) = Values::numbers(&spare);
+                let (list, values) = SqlParameters::numbers(&spare);
                 all += session
                     .execute(&format!("DELETE FROM runs WHERE number IN {list} AND {NOT_KEPT}"), &values)
                     .await?;
@@ -84,15 +83,16 @@ impl Store {
         let counts =
             info.verdict() == v1::Verdict::Succeeded && !info.dry_run && info.operation() != v1::Operation::Test;
         let Some(design) = info.design.as_ref().filter(|_| counts) else { return Ok(Vec::new()) };
-        let header = if_readable(self.get(&info.run_id).await)?.and_then(|it| it.header).unwrap_or_default();
+        let header = if_readable(self.get(&info.run_id).await)?.and_then(|run| run.header).unwrap_or_default();
         if header.partial {
             return Ok(Vec::new());
         }
         // Different kubeconfigs use the same name for different clusters.
-        let first =
-            if_readable(self.events(&info.run_id, 0).await)?.and_then(|it| it.events.first()?.message().ok()?.event);
+        let first = if_readable(self.events(&info.run_id, 0).await)?
+            .and_then(|page| page.events.first()?.message().ok()?.event);
         let servers = if let Some(Event::RunStarted(started)) = first { started.clusters } else { Vec::new() };
-        let server = |name: &String| servers.iter().find(|it| it.name == *name).map_or("", |it| &it.server);
+        let server =
+            |name: &String| servers.iter().find(|cluster| cluster.name == *name).map_or("", |cluster| &cluster.server);
         let design = if design.id.is_empty() { &design.name } else { &design.id };
         let options = header.options.unwrap_or_default();
         Ok(info.clusters.iter().map(|name| digest(&[design, &options.default_namespace, name, server(name)])).collect())
@@ -127,7 +127,7 @@ fn if_readable<T>(read: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
 
 /// Records an expired run of a deployment, and returns the runs that are no longer kept for that.
 async fn keep(
-    session: &mut Session<'_>,
+    session: &mut DatabaseSession<'_>,
     deployment: &[u8],
     run: i64,
     operation: v1::Operation,

@@ -11,9 +11,8 @@ use switchyard_proto::v1;
 use super::{
     Error, Store,
     database::{
-        Session,
+        DatabaseSession, SqlParameters,
         Value::{Blob, Int},
-        Values,
     },
     digest,
 };
@@ -48,12 +47,14 @@ impl Store {
     }
 }
 
-async fn complete(session: &mut Session<'_>, runs: &[i64]) -> Result<(), Error> {
-    let (list, values) = Values::numbers(runs);
+async fn complete(session: &mut DatabaseSession<'_>, runs: &[i64]) -> Result<(), Error> {
+    let (list, values) = SqlParameters::numbers(runs);
     let mut rows = Vec::new();
     let sql = format!("SELECT run, info FROM run_infos WHERE run IN {list}");
     for (run, info) in session.rows::<(i64, Vec<u8>)>(&sql, &values).await? {
-        rows.extend(v1::RunInfo::decode(&info[..]).ok().and_then(|it| it.design).map(|it| (run, name(&it.name))));
+        rows.extend(
+            v1::RunInfo::decode(&info[..]).ok().and_then(|info| info.design).map(|design| (run, name(&design.name))),
+        );
     }
     let sql = format!("SELECT run, context FROM run_contexts WHERE run IN {list}");
     let mut used = BTreeMap::<i64, BTreeSet<String>>::new();
@@ -67,7 +68,7 @@ async fn complete(session: &mut Session<'_>, runs: &[i64]) -> Result<(), Error> 
 
 /// Adds a new run.
 pub(super) async fn start(
-    session: &mut Session<'_>,
+    session: &mut DatabaseSession<'_>,
     run: i64,
     info: &v1::RunInfo,
     used: &BTreeSet<String>,
@@ -83,15 +84,19 @@ pub(super) async fn start(
 }
 
 /// Records that a run has ended.
-pub(super) async fn end(session: &mut Session<'_>, run: i64, its: v1::Verdict) -> Result<(), Error> {
+pub(super) async fn end(session: &mut DatabaseSession<'_>, run: i64, its: v1::Verdict) -> Result<(), Error> {
     let sql = "UPDATE run_filters SET digest = $3 WHERE run = $1 AND digest = $2";
     session.execute(sql, &[Int(run), Blob(&going_on()), Blob(&verdict(its.into()))]).await.map(drop)
 }
 
 /// Adds rows of a run's number and a blob, unless they exist. `into` names the table and these two columns.
-pub(super) async fn insert(session: &mut Session<'_>, into: &str, rows: &[(i64, Vec<u8>)]) -> Result<(), Error> {
+pub(super) async fn insert(
+    session: &mut DatabaseSession<'_>,
+    into: &str,
+    rows: &[(i64, Vec<u8>)],
+) -> Result<(), Error> {
     for rows in rows.chunks(AT_ONCE) {
-        let mut values = Values::default();
+        let mut values = SqlParameters::default();
         let rows: Vec<_> = rows.iter().map(|(run, blob)| values.list([Int(*run), Blob(blob)])).collect();
         session
             .execute(&format!("INSERT INTO {into} VALUES {} ON CONFLICT DO NOTHING", rows.join(", ")), &values.0)

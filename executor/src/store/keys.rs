@@ -26,11 +26,11 @@ const ID_LEN: usize = 8;
 /// The keys of a key file. The first encrypts.
 pub(super) struct Keys {
     pub(super) file: PathBuf,
-    keys: Vec<Key>,
+    keys: Vec<EncryptionKey>,
 }
 
 /// What is derived from a line of the key file.
-struct Key {
+struct EncryptionKey {
     id: Vec<u8>,
     cipher: LessSafeKey,
     digests: hmac::Key,
@@ -38,7 +38,7 @@ struct Key {
 
 /// Where a value is stored.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct ValueLocation<'a> {
     /// The id of a run or the digest of a plan.
     pub(super) of: &'a str,
     pub(super) kind: &'a str,
@@ -51,7 +51,7 @@ pub(super) enum Undecryptable {
     Damaged,
 }
 
-impl Key {
+impl EncryptionKey {
     fn derive(secret: &[u8]) -> Self {
         let secret = hmac::Key::new(hmac::HMAC_SHA256, secret);
         let derive = |purpose: &str| hmac::sign(&secret, purpose.as_bytes());
@@ -64,7 +64,7 @@ impl Key {
     }
 }
 
-impl Place<'_> {
+impl ValueLocation<'_> {
     fn associated_data(self) -> Aad<String> {
         Aad::from(format!("{} {} {}", self.kind, self.position, self.of))
     }
@@ -84,7 +84,9 @@ impl Keys {
         for (line, number) in text.lines().map(str::trim_ascii).zip(1_u32..) {
             if !line.is_empty() && !line.starts_with('#') {
                 let secret = BASE64_STANDARD.decode(line).ok().filter(|secret| secret.len() == KEY_LEN);
-                keys.push(Key::derive(&secret.ok_or_else(|| unusable(format!("has no valid key in line {number}")))?));
+                keys.push(EncryptionKey::derive(
+                    &secret.ok_or_else(|| unusable(format!("has no valid key in line {number}")))?,
+                ));
             }
         }
         if keys.is_empty() {
@@ -119,7 +121,7 @@ impl Keys {
         hmac::sign(&self.keys[0].digests, bytes).as_ref().to_vec()
     }
 
-    pub(super) fn encrypt(&self, place: Place<'_>, plain: &[u8]) -> Vec<u8> {
+    pub(super) fn encrypt(&self, place: ValueLocation<'_>, plain: &[u8]) -> Vec<u8> {
         let key = &self.keys[0];
         let nonce = random::<NONCE_LEN>();
         let mut value = Vec::with_capacity(ID_LEN + NONCE_LEN + plain.len() + AES_256_GCM.tag_len());
@@ -133,7 +135,7 @@ impl Keys {
         value
     }
 
-    pub(super) fn decrypt(&self, place: Place<'_>, mut value: Vec<u8>) -> Result<Bytes, Undecryptable> {
+    pub(super) fn decrypt(&self, place: ValueLocation<'_>, mut value: Vec<u8>) -> Result<Bytes, Undecryptable> {
         let (front, text) = value.split_at_mut_checked(ID_LEN + NONCE_LEN).ok_or(Undecryptable::Damaged)?;
         let (id, nonce) = front.split_at(ID_LEN);
         let key = self.keys.iter().find(|key| key.id == id).ok_or(Undecryptable::UnknownKey)?;

@@ -10,9 +10,8 @@ use switchyard_proto::v1;
 use super::{
     Error, Store, Visible,
     database::{
-        Session,
+        DatabaseSession, SqlParameters,
         Value::{Blob, Int, Text},
-        Values,
     },
     index::{self, Filter},
     integer,
@@ -23,7 +22,7 @@ const SAMPLE: usize = 256;
 /// Maximum number of filters whose runs one statement walks.
 const WALKS: usize = 32;
 
-enum Condition<'a> {
+enum ListCondition<'a> {
     /// The run matches one of these.
     Filters(Vec<Filter>),
     /// With the filters of the caller and of each set of contexts that it may see.
@@ -35,7 +34,7 @@ enum Condition<'a> {
 
 /// The runs that are walked.
 #[derive(Clone, Copy)]
-enum Source<'a> {
+enum RunListSource<'a> {
     All,
     Filters(&'a [Filter]),
     Numbers(&'a [i64]),
@@ -51,14 +50,14 @@ impl Store {
         before: u64,
         most: usize,
     ) -> Result<Vec<(u64, v1::RunInfo)>, Error> {
-        if !request.name.is_empty() || visible.is_some_and(|it| !it.contexts.is_empty()) {
+        if !request.name.is_empty() || visible.is_some_and(|visible| !visible.contexts.is_empty()) {
             self.complete_index().await?;
         }
         let mut conditions = conditions(request);
         let mut before = integer(before);
         let session = &mut self.database.reader().await?;
         if let Some(visible) = visible {
-            conditions.push(Condition::Visible(visible, filters_of(session, visible).await?));
+            conditions.push(ListCondition::Visible(visible, filters_of(session, visible).await?));
         }
         if !request.before_run_id.is_empty() {
             let number =
@@ -66,20 +65,21 @@ impl Store {
             before = before.min(number.first().copied().unwrap_or(0));
         }
         let numbers = if let Some(few) = with_rare_prefix(session, &conditions).await? {
-            walk(session, Source::Numbers(&few), &conditions, before, most).await?
+            walk(session, RunListSource::Numbers(&few), &conditions, before, most).await?
         } else {
             let rarest = rarest(session, &conditions, before).await?.map(|position| conditions.remove(position));
-            let source = rarest.as_ref().and_then(Condition::filters).map_or(Source::All, Source::Filters);
+            let source =
+                rarest.as_ref().and_then(ListCondition::filters).map_or(RunListSource::All, RunListSource::Filters);
             walk(session, source, &conditions, before, most).await?
         };
-        let (list, values) = Values::numbers(&numbers);
+        let (list, values) = SqlParameters::numbers(&numbers);
         let mut runs = self.infos(session, &format!("number IN {list}"), &values).await?;
         runs.sort_unstable_by_key(|(number, _)| Reverse(*number));
         Ok(runs.into_iter().map(|(number, info)| (number.unsigned_abs(), info)).collect())
     }
 }
 
-fn conditions(request: &v1::ListRunsRequest) -> Vec<Condition<'_>> {
+fn conditions(request: &v1::ListRunsRequest) -> Vec<ListCondition<'_>> {
     let v1::ListRunsRequest { design_id, cluster, labels, verdict, going_on, name, run_id_prefix: prefix, .. } =
         request;
     let mut filters: Vec<_> = labels.iter().map(|(key, value)| index::label(key, value)).collect();
@@ -87,15 +87,15 @@ fn conditions(request: &v1::ListRunsRequest) -> Vec<Condition<'_>> {
     filters.extend((!cluster.is_empty()).then(|| index::cluster(cluster)));
     filters.extend((*verdict != 0).then(|| index::verdict(*verdict)));
     filters.extend((*going_on == Some(true)).then(index::going_on));
-    let mut all: Vec<_> = filters.into_iter().map(|filter| Condition::Filters(vec![filter])).collect();
-    all.extend((!name.is_empty()).then(|| Condition::Filters(vec![index::name(name), index::design(name)])));
+    let mut all: Vec<_> = filters.into_iter().map(|filter| ListCondition::Filters(vec![filter])).collect();
+    all.extend((!name.is_empty()).then(|| ListCondition::Filters(vec![index::name(name), index::design(name)])));
     // Ids are in ASCII, and below its last character.
-    all.extend((!prefix.is_empty()).then(|| Condition::Id(prefix, format!("{prefix}\x7f"))));
-    all.extend((*going_on == Some(false)).then_some(Condition::Ended));
+    all.extend((!prefix.is_empty()).then(|| ListCondition::Id(prefix, format!("{prefix}\x7f"))));
+    all.extend((*going_on == Some(false)).then_some(ListCondition::Ended));
     all
 }
 
-impl Condition<'_> {
+impl ListCondition<'_> {
     fn filters(&self) -> Option<&[Filter]> {
         match self {
             Self::Filters(filters) | Self::Visible(_, filters) => Some(filters),
@@ -104,7 +104,7 @@ impl Condition<'_> {
     }
 
     /// Returns the condition in SQL, for the run whose number is `run`.
-    fn sql<'a>(&'a self, run: &str, values: &mut Values<'a>) -> String {
+    fn sql<'a>(&'a self, run: &str, values: &mut SqlParameters<'a>) -> String {
         let mut has = |filters: &'a [Filter]| {
             let list = values.list(filters.iter().map(|filter| Blob(filter)));
             format!("(SELECT count(*) FROM run_filters WHERE run = {run} AND digest IN {list}) > 0")
@@ -125,19 +125,19 @@ impl Condition<'_> {
 }
 
 /// Returns the condition that a run has contexts, and only those that the caller may see.
-fn uses_only<'a>(run: &str, visible: &'a Visible, values: &mut Values<'a>) -> String {
+fn uses_only<'a>(run: &str, visible: &'a Visible, values: &mut SqlParameters<'a>) -> String {
     let list = values.list(visible.contexts.iter().map(|context| Blob(context.as_bytes())));
     format!("(SELECT min(CASE WHEN context IN {list} THEN 1 ELSE 0 END) FROM run_contexts WHERE run = {run}) = 1")
 }
 
 /// Returns the filter of the caller, and those of the sets of contexts that it may see. It steps through the index from one set to
 /// the next, and looks at one run of each.
-async fn filters_of(session: &mut Session<'_>, visible: &Visible) -> Result<Vec<Filter>, Error> {
+async fn filters_of(session: &mut DatabaseSession<'_>, visible: &Visible) -> Result<Vec<Filter>, Error> {
     let mut filters = vec![index::caller(&visible.caller)];
     if visible.contexts.is_empty() {
         return Ok(filters);
     }
-    let mut values = Values(index::OF_CONTEXTS.map(Blob).into());
+    let mut values = SqlParameters(index::OF_CONTEXTS.map(Blob).into());
     let one_run = "(SELECT run FROM run_filters WHERE digest >= used.found ORDER BY digest, run LIMIT 1)";
     let sql = format!(
         "WITH RECURSIVE used (found) AS (SELECT $1 UNION ALL \
@@ -150,8 +150,13 @@ async fn filters_of(session: &mut Session<'_>, visible: &Visible) -> Result<Vec<
 }
 
 /// Returns the runs whose id has the wanted prefix, if they are few.
-async fn with_rare_prefix(session: &mut Session<'_>, conditions: &[Condition<'_>]) -> Result<Option<Vec<i64>>, Error> {
-    let Some(Condition::Id(from, to)) = conditions.iter().find(|it| matches!(it, Condition::Id(..))) else {
+async fn with_rare_prefix(
+    session: &mut DatabaseSession<'_>,
+    conditions: &[ListCondition<'_>],
+) -> Result<Option<Vec<i64>>, Error> {
+    let Some(ListCondition::Id(from, to)) =
+        conditions.iter().find(|condition| matches!(condition, ListCondition::Id(..)))
+    else {
         return Ok(None);
     };
     let sql = "SELECT number FROM runs WHERE id {by_bytes} BETWEEN $1 AND $2 ORDER BY id {by_bytes} LIMIT $3";
@@ -160,13 +165,20 @@ async fn with_rare_prefix(session: &mut Session<'_>, conditions: &[Condition<'_>
 }
 
 /// Returns the position of the condition with filters that the fewest recent runs meet.
-async fn rarest(session: &mut Session<'_>, conditions: &[Condition<'_>], before: i64) -> Result<Option<usize>, Error> {
-    let all: Vec<_> =
-        conditions.iter().enumerate().filter_map(|(position, it)| Some((position, it.filters()?))).collect();
+async fn rarest(
+    session: &mut DatabaseSession<'_>,
+    conditions: &[ListCondition<'_>],
+    before: i64,
+) -> Result<Option<usize>, Error> {
+    let all: Vec<_> = conditions
+        .iter()
+        .enumerate()
+        .filter_map(|(position, condition)| Some((position, condition.filters()?)))
+        .collect();
     let mut samples = Vec::new();
     for &(position, filters) in &all {
         let sample = if all.len() > 1 {
-            walk(session, Source::Filters(filters), &[], before, SAMPLE).await?
+            walk(session, RunListSource::Filters(filters), &[], before, SAMPLE).await?
         } else {
             Vec::new()
         };
@@ -178,25 +190,26 @@ async fn rarest(session: &mut Session<'_>, conditions: &[Condition<'_>], before:
 
 /// Returns the `most` highest numbers below `before` of the runs of `source` that meet all conditions, the highest first.
 async fn walk(
-    session: &mut Session<'_>,
-    source: Source<'_>,
-    conditions: &[Condition<'_>],
+    session: &mut DatabaseSession<'_>,
+    source: RunListSource<'_>,
+    conditions: &[ListCondition<'_>],
     before: i64,
     most: usize,
 ) -> Result<Vec<i64>, Error> {
-    let mut values = Values(vec![Int(before), Int(integer(most))]);
-    let run = if matches!(source, Source::Filters(_)) { "walked.run" } else { "walked.number" };
-    let mut met: String = conditions.iter().flat_map(|it| [" AND ".to_owned(), it.sql(run, &mut values)]).collect();
-    if let Source::Numbers(numbers) = source {
+    let mut values = SqlParameters(vec![Int(before), Int(integer(most))]);
+    let run = if matches!(source, RunListSource::Filters(_)) { "walked.run" } else { "walked.number" };
+    let mut met: String =
+        conditions.iter().flat_map(|condition| [" AND ".to_owned(), condition.sql(run, &mut values)]).collect();
+    if let RunListSource::Numbers(numbers) = source {
         met += &format!(" AND number IN {}", values.list(numbers.iter().copied().map(Int)));
     }
-    let Source::Filters(filters) = source else {
+    let RunListSource::Filters(filters) = source else {
         let sql = format!("SELECT number FROM runs AS walked WHERE number < $1{met} ORDER BY number DESC LIMIT $2");
         return session.numbers(&sql, &values.0).await;
     };
     let mut found = Vec::new();
     for filters in filters.chunks(WALKS) {
-        let mut values = Values(values.0.clone());
+        let mut values = SqlParameters(values.0.clone());
         let mut walks = Vec::new();
         for filter in filters {
             // With an equality, PostgreSQL may take the index by run instead, and read the whole history for a filter of old runs.

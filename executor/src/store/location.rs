@@ -2,19 +2,21 @@
 
 use std::{fmt, path::PathBuf};
 
-use super::{Error, postgres::Server};
+use super::{Error, postgres::PostgresServer};
 
 /// Where a database is. It is displayed without user and password.
 pub(super) enum Location {
     Sqlite(PathBuf),
-    Postgres(Box<Server>),
+    Postgres(Box<PostgresServer>),
 }
 
 impl Location {
     pub(super) fn parse(url: &str) -> Result<Self, Error> {
         let location = match url.trim().split_once("://") {
             Some(("sqlite", path)) => sqlite(path),
-            Some(("postgres" | "postgresql", rest)) => Server::parse(rest).map(|it| Self::Postgres(Box::new(it))),
+            Some(("postgres" | "postgresql", rest)) => {
+                PostgresServer::parse(rest).map(|server| Self::Postgres(Box::new(server)))
+            }
             _ => Err("write sqlite://PATH or postgres://USER:PASSWORD@HOST:PORT/DATABASE".into()),
         };
         location.map_err(|advice| Error::Config(format!("the URL of the store is not valid: {advice}")))

@@ -12,7 +12,7 @@ use std::{
 use super::{
     Error, Store,
     database::{
-        Database, Session,
+        Database, DatabaseSession,
         Value::{Blob, Int},
     },
     integer,
@@ -116,7 +116,7 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
 }
 
 /// Returns the version of the schema, 0 for an empty database, and the ids of the database's keys.
-async fn state(database: &Database, session: &mut Session<'_>) -> Result<(usize, Vec<Vec<u8>>), Error> {
+async fn state(database: &Database, session: &mut DatabaseSession<'_>) -> Result<(usize, Vec<Vec<u8>>), Error> {
     let location = &database.location;
     // A PostgreSQL database can be shared with other programs.
     let sql = match location {

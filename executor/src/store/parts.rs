@@ -4,14 +4,13 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::{
-    Claim, Error, Store,
+    Error, RunClaim, Store,
     database::{
-        Session,
+        DatabaseSession, SqlParameters,
         Value::{Blob, Int, Text},
-        Values,
     },
     integer,
-    keys::{Place, Undecryptable},
+    keys::{Undecryptable, ValueLocation},
 };
 
 pub(super) const HEADER: &str = "header";
@@ -29,32 +28,32 @@ const READ_BYTES: i64 = 768 * 1024;
 
 /// A run, by its row and by its id.
 #[derive(Clone, Copy)]
-pub(super) struct Run<'a> {
+pub(super) struct RunRowRef<'a> {
     pub(super) number: i64,
     pub(super) id: &'a str,
 }
 
 /// A row of a list.
 #[derive(Message)]
-struct Items {
+struct ItemsRow {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     items: Vec<Bytes>,
 }
 
-impl Claim {
-    pub(super) fn run(&self) -> Run<'_> {
-        Run { number: self.number, id: &self.run_id }
+impl RunClaim {
+    pub(super) fn run(&self) -> RunRowRef<'_> {
+        RunRowRef { number: self.number, id: &self.run_id }
     }
 }
 
 /// A row that is to be stored.
-pub(super) struct Part {
+pub(super) struct PartRow {
     kind: &'static str,
     position: i64,
     value: Bytes,
 }
 
-impl Part {
+impl PartRow {
     pub(super) fn single(kind: &'static str, value: impl Into<Bytes>) -> Self {
         Self { kind, position: 0, value: value.into() }
     }
@@ -63,7 +62,7 @@ impl Part {
     pub(super) fn list(kind: &'static str, mut length: i64, items: Vec<Bytes>) -> impl Iterator<Item = Self> + Send {
         let mut items = items.into_iter();
         std::iter::from_fn(move || {
-            let mut row = Items::default();
+            let mut row = ItemsRow::default();
             let mut bytes = 0;
             while bytes < ROW_BYTES
                 && let Some(item) = items.next()
@@ -81,26 +80,28 @@ impl Store {
     /// Stores rows, small ones in one statement.
     pub(super) async fn put(
         &self,
-        session: &mut Session<'_>,
-        run: Run<'_>,
-        mut parts: impl Iterator<Item = Part> + Send,
+        session: &mut DatabaseSession<'_>,
+        run: RunRowRef<'_>,
+        mut parts: impl Iterator<Item = PartRow> + Send,
     ) -> Result<(), Error> {
         loop {
             let mut some = Vec::new();
             let mut bytes = 0;
             while bytes < ROW_BYTES
-                && let Some(Part { kind, position, value }) = parts.next()
+                && let Some(PartRow { kind, position, value }) = parts.next()
             {
                 bytes += value.len();
-                some.push((kind, position, self.keys.encrypt(Place { of: run.id, kind, position }, &value)));
+                some.push((kind, position, self.keys.encrypt(ValueLocation { of: run.id, kind, position }, &value)));
             }
             if some.is_empty() {
                 return Ok(());
             }
-            let mut values = Values::default();
+            let mut values = SqlParameters::default();
             let rows: Vec<_> = some
                 .iter()
-                .map(|(kind, position, it)| values.list([Int(run.number), Text(kind), Int(*position), Blob(it)]))
+                .map(|(kind, position, encrypted)| {
+                    values.list([Int(run.number), Text(kind), Int(*position), Blob(encrypted)])
+                })
                 .collect();
             let sql = format!("INSERT INTO run_parts (run, kind, position, encrypted) VALUES {}", rows.join(", "));
             session.execute(&sql, &values.0).await?;
@@ -110,20 +111,20 @@ impl Store {
     /// Reads a single value, if the run has it.
     pub(super) async fn part(
         &self,
-        session: &mut Session<'_>,
-        run: Run<'_>,
+        session: &mut DatabaseSession<'_>,
+        run: RunRowRef<'_>,
         kind: &str,
     ) -> Result<Option<Bytes>, Error> {
         let sql = "SELECT encrypted FROM run_parts WHERE run = $1 AND kind = $2";
         let row = session.row::<(Vec<u8>,)>(sql, &[Int(run.number), Text(kind)]).await?;
-        row.map(|(value,)| self.decrypt(run, Place { of: run.id, kind, position: 0 }, value)).transpose()
+        row.map(|(value,)| self.decrypt(run, ValueLocation { of: run.id, kind, position: 0 }, value)).transpose()
     }
 
     /// Reads at least one of the items after position `after`, of which there must be one.
     pub(super) async fn some_items(
         &self,
-        session: &mut Session<'_>,
-        run: Run<'_>,
+        session: &mut DatabaseSession<'_>,
+        run: RunRowRef<'_>,
         kind: &str,
         after: i64,
     ) -> Result<Vec<Bytes>, Error> {
@@ -143,7 +144,8 @@ impl Store {
         let rows = session.rows::<(i64, Vec<u8>)>(sql, &[Int(run.number), Text(kind), Int(after), Int(last)]).await?;
         let mut items = Vec::new();
         for (position, value) in rows {
-            let row: Items = self.decode(run, kind, self.decrypt(run, Place { of: run.id, kind, position }, value)?)?;
+            let row: ItemsRow =
+                self.decode(run, kind, self.decrypt(run, ValueLocation { of: run.id, kind, position }, value)?)?;
             // The first row can begin before `after`. One that has too few items follows a gap.
             let wanted = usize::try_from(position - after - integer(items.len())).ok();
             let skipped = wanted.and_then(|wanted| row.items.len().checked_sub(wanted));
@@ -155,8 +157,8 @@ impl Store {
     /// Reads a list that has `length` items.
     pub(super) async fn all_items(
         &self,
-        session: &mut Session<'_>,
-        run: Run<'_>,
+        session: &mut DatabaseSession<'_>,
+        run: RunRowRef<'_>,
         kind: &str,
         length: i64,
     ) -> Result<Vec<Bytes>, Error> {
@@ -168,7 +170,7 @@ impl Store {
         Ok(items)
     }
 
-    pub(super) fn decrypt(&self, run: Run<'_>, place: Place<'_>, value: Vec<u8>) -> Result<Bytes, Error> {
+    pub(super) fn decrypt(&self, run: RunRowRef<'_>, place: ValueLocation<'_>, value: Vec<u8>) -> Result<Bytes, Error> {
         self.keys.decrypt(place, value).map_err(|why| match why {
             Undecryptable::Damaged => self.lost(run, place.kind),
             Undecryptable::UnknownKey => self.lacks_key("run", run.id),
@@ -184,12 +186,17 @@ impl Store {
         ))
     }
 
-    pub(super) fn decode<M: Message + Default>(&self, run: Run<'_>, kind: &str, value: Bytes) -> Result<M, Error> {
+    pub(super) fn decode<M: Message + Default>(
+        &self,
+        run: RunRowRef<'_>,
+        kind: &str,
+        value: Bytes,
+    ) -> Result<M, Error> {
         M::decode(value).map_err(|_| self.lost(run, kind))
     }
 
     /// Returns the error for a part that is missing or has been changed.
-    pub(super) fn lost(&self, run: Run<'_>, kind: &str) -> Error {
+    pub(super) fn lost(&self, run: RunRowRef<'_>, kind: &str) -> Error {
         self.database.damaged(format_args!("the {kind} of run {} cannot be read", run.id))
     }
 }

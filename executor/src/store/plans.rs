@@ -3,14 +3,14 @@
 use bytes::Bytes;
 
 use super::{
-    Error, Plan, Store,
+    EncodedPlan, Error, Store,
     database::{
-        Session,
+        DatabaseSession,
         Value::{Blob, Int, Text},
     },
     integer,
-    keys::Place,
-    parts::{HEAD, Run},
+    keys::ValueLocation,
+    parts::{HEAD, RunRowRef},
 };
 
 const STEPS: &str = "steps";
@@ -19,7 +19,7 @@ const CHUNK: usize = 1024 * 1024;
 
 impl Store {
     /// Returns the plan of a run.
-    pub(crate) async fn plan(&self, run_id: &str) -> Result<Option<Plan>, Error> {
+    pub(crate) async fn plan(&self, run_id: &str) -> Result<Option<EncodedPlan>, Error> {
         let mut session = self.database.snapshot().await?;
         let sql =
             "SELECT runs.number, plan, digest, size FROM runs LEFT JOIN plans ON plans.number = plan WHERE id = $1";
@@ -27,7 +27,7 @@ impl Store {
         else {
             return session.commit().await.map(|()| None);
         };
-        let run = Run { number, id: run_id };
+        let run = RunRowRef { number, id: run_id };
         let digest = hex::encode(digest);
         let head = self.part(&mut session, run, HEAD).await?.ok_or_else(|| self.lost(run, HEAD))?;
         let mut steps = Vec::new();
@@ -36,11 +36,11 @@ impl Store {
             let sql = "SELECT encrypted FROM plan_chunks WHERE plan = $1 AND position = $2";
             let chunk = session.row::<(Vec<u8>,)>(sql, &[Int(plan), Int(position)]).await?;
             let (chunk,) = chunk.ok_or_else(|| self.lost(run, STEPS))?;
-            steps.extend_from_slice(&self.decrypt(run, Place { of: &digest, kind: STEPS, position }, chunk)?);
+            steps.extend_from_slice(&self.decrypt(run, ValueLocation { of: &digest, kind: STEPS, position }, chunk)?);
             position += 1;
         }
         session.commit().await?;
-        Ok(Some(Plan { head, steps: steps.into() }))
+        Ok(Some(EncodedPlan { head, steps: steps.into() }))
     }
 
     /// Returns what identifies `steps` in the store. It changes with the key, so that no new run needs an old key.
@@ -52,7 +52,12 @@ impl Store {
     }
 
     /// Stores `steps` unless they are there, and returns their number. They cannot expire during the transaction.
-    pub(super) async fn put_steps(&self, session: &mut Session<'_>, digest: &[u8], steps: &[u8]) -> Result<i64, Error> {
+    pub(super) async fn put_steps(
+        &self,
+        session: &mut DatabaseSession<'_>,
+        digest: &[u8],
+        steps: &[u8],
+    ) -> Result<i64, Error> {
         // The update below would make the runs of a rollout, which have one plan, wait for each other's commits.
         let sql = "SELECT number FROM plans WHERE digest = $1 AND used > {now} - 10000 {key_share}";
         if let Some((plan,)) = session.row(sql, &[Blob(digest)]).await? {
@@ -66,7 +71,7 @@ impl Store {
         if session.row::<(i64,)>(sql, &[Int(plan)]).await?.is_none() {
             let digest = hex::encode(digest);
             for (chunk, position) in steps.chunks(CHUNK).zip(0..) {
-                let encrypted = self.keys.encrypt(Place { of: &digest, kind: STEPS, position }, chunk);
+                let encrypted = self.keys.encrypt(ValueLocation { of: &digest, kind: STEPS, position }, chunk);
                 let sql = "INSERT INTO plan_chunks (plan, position, encrypted) VALUES ($1, $2, $3)";
                 session.execute(sql, &[Int(plan), Int(position), Blob(&encrypted)]).await?;
             }

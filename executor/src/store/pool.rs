@@ -16,7 +16,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    connection::{Connection, Failure},
+    connection::{DatabaseConnection, DriverError},
     location::Location,
 };
 
@@ -27,7 +27,7 @@ const IDLE: Duration = Duration::from_secs(40);
 
 /// Kinds of work. Each has connections of its own, so that none waits for another.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum ConnectionPurpose {
     Read,
     Write,
     Renew,
@@ -35,30 +35,30 @@ pub(super) enum Work {
 }
 
 pub(super) struct Pool {
-    /// By [`Work`], each with its size.
+    /// By [`ConnectionPurpose`], each with its size.
     places: [(Arc<Semaphore>, u32); 4],
     /// The right to write to a SQLite file, whose own lock is not fair. At most one other write is ahead of a renewal here.
     file: Option<Arc<Semaphore>>,
-    state: Mutex<State>,
+    state: Mutex<PoolState>,
 }
 
 #[derive(Default)]
-struct State {
-    idle: Vec<(Connection, Instant)>,
+struct PoolState {
+    idle: Vec<(DatabaseConnection, Instant)>,
     /// Cancelled when the connections so far are known to be dead.
     dead: CancellationToken,
 }
 
 /// The right to use a connection.
-pub(super) struct Place {
+pub(super) struct PoolPermit {
     _permits: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
 }
 
 /// A connection in use.
-pub(super) struct Taken {
-    pub(super) connection: Connection,
+pub(super) struct BorrowedConnection {
+    pub(super) connection: DatabaseConnection,
     pub(super) dead: CancellationToken,
-    place: Place,
+    place: PoolPermit,
 }
 
 impl Pool {
@@ -70,17 +70,24 @@ impl Pool {
     }
 
     /// Waits for a place. Fails once the pool is closed.
-    pub(super) async fn place(&self, work: Work) -> Result<Place, AcquireError> {
+    pub(super) async fn place(&self, work: ConnectionPurpose) -> Result<PoolPermit, AcquireError> {
         let permit = self.places[work as usize].0.clone().acquire_owned().await?;
         let file = match (&self.file, work) {
-            (Some(file), Work::Write | Work::Renew) => Some(file.clone().acquire_owned().await?),
+            (Some(file), ConnectionPurpose::Write | ConnectionPurpose::Renew) => {
+                Some(file.clone().acquire_owned().await?)
+            }
             _ => None,
         };
-        Ok(Place { _permits: (permit, file) })
+        Ok(PoolPermit { _permits: (permit, file) })
     }
 
     /// Returns a connection that has just worked.
-    pub(super) async fn take(&self, place: Place, location: &Location, limit: Duration) -> Result<Taken, Failure> {
+    pub(super) async fn take(
+        &self,
+        place: PoolPermit,
+        location: &Location,
+        limit: Duration,
+    ) -> Result<BorrowedConnection, DriverError> {
         let (idle, dead) = {
             let mut state = self.state();
             state.idle.retain(|(_, since)| self.file.is_some() || since.elapsed() < IDLE);
@@ -88,25 +95,27 @@ impl Pool {
         };
         let mut was_silent = false;
         if let Some((connection, _)) = idle {
-            let Connection::Postgres(postgres) = &connection else { return Ok(Taken { connection, dead, place }) };
+            let DatabaseConnection::Postgres(postgres) = &connection else {
+                return Ok(BorrowedConnection { connection, dead, place });
+            };
             match timeout(PING, dead.run_until_cancelled(postgres.client.check_connection())).await {
-                Ok(Some(Ok(()))) => return Ok(Taken { connection, dead, place }),
-                answer => was_silent = answer.is_err(),
+                Ok(Some(Ok(()))) => return Ok(BorrowedConnection { connection, dead, place }),
+                response => was_silent = response.is_err(),
             }
             self.drop_idle();
         }
         let began = Instant::now();
-        let connection = Connection::open(location, limit).await?;
+        let connection = DatabaseConnection::open(location, limit).await?;
         let mut state = self.state();
         // The server is not merely slow, so the statements on the other connections would wait in vain too.
         if was_silent && began.elapsed() < PING / 4 && !dead.is_cancelled() {
             tracing::warn!(store = %location, "the connections to the store have fallen silent; replacing all of them");
             std::mem::take(&mut *state).dead.cancel();
         }
-        Ok(Taken { connection, dead: state.dead.clone(), place })
+        Ok(BorrowedConnection { connection, dead: state.dead.clone(), place })
     }
 
-    pub(super) fn put_back(&self, Taken { connection, dead, place }: Taken) {
+    pub(super) fn put_back(&self, BorrowedConnection { connection, dead, place }: BorrowedConnection) {
         self.state().idle.extend((!dead.is_cancelled()).then(|| (connection, Instant::now())));
         drop(place);
     }
@@ -127,16 +136,16 @@ impl Pool {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, PoolState> {
         self.state.lock().expect("nothing panics while it holds the lock")
     }
 }
 
-impl Taken {
+impl BorrowedConnection {
     /// Closes the connection, which rolls its transaction back. Its place is free only then, or connections would pile up on a server
     /// whose statements hang.
     pub(super) fn discard(self, is_in_statement: bool) {
-        let Self { connection: Connection::Postgres(connection), dead, place } = self else { return };
+        let Self { connection: DatabaseConnection::Postgres(connection), dead, place } = self else { return };
         let Ok(runtime) = Handle::try_current() else { return };
         // It has a time limit, and `Pool::close` waits for its place.
         runtime.spawn(async move {

@@ -40,7 +40,7 @@ const SETTINGS: &str = "SELECT set_config(name, wanted, false) FROM (VALUES \
     ) AS settings (name, wanted) WHERE current_setting(name, true) IS NOT NULL";
 
 /// The hosts of a database, and how to log in there. It is displayed without user and password.
-pub(super) struct Server {
+pub(super) struct PostgresServer {
     hosts: Vec<Host>,
     /// Position of the host that is tried first. It moves on when that one fails.
     first: AtomicUsize,
@@ -59,7 +59,7 @@ struct Host {
     port: u16,
 }
 
-pub(super) struct Connection {
+pub(super) struct PostgresConnection {
     pub(super) client: Client,
     /// Position of its host.
     pub(super) host: usize,
@@ -82,7 +82,7 @@ pub(super) enum Error {
     NotTheTarget,
 }
 
-impl Server {
+impl PostgresServer {
     /// Reads what follows `postgres://`. The error is advice.
     pub(super) fn parse(rest: &str) -> Result<Self, String> {
         let parameters = Parameters::parse(rest, |name| env::var(name).ok())?;
@@ -112,7 +112,7 @@ impl Server {
     }
 
     /// Tries the hosts in turn, for at most about `limit` in all.
-    pub(super) async fn connect(&self, limit: Duration) -> Result<Connection, Error> {
+    pub(super) async fn connect(&self, limit: Duration) -> Result<PostgresConnection, Error> {
         let first = self.first.load(Ordering::Relaxed);
         let count = self.hosts.len();
         let limit = self.per_host.min(limit / count.min(3) as u32);
@@ -133,7 +133,7 @@ impl Server {
         self.first.compare_exchange(host, (host + 1) % self.hosts.len(), Ordering::Relaxed, Ordering::Relaxed).ok();
     }
 
-    async fn connect_to(&self, host: usize) -> Result<Connection, Error> {
+    async fn connect_to(&self, host: usize) -> Result<PostgresConnection, Error> {
         let (first, second) = if self.hosts[host].is_socket() { (SslMode::Disable, None) } else { self.tls.attempts() };
         // libpq also goes on in plaintext after a failed handshake. It might have encrypted where ours fails, so that is an error.
         let connection = match (self.log_in(host, first).await, second) {
@@ -149,7 +149,7 @@ impl Server {
         }
     }
 
-    async fn log_in(&self, host: usize, mode: SslMode) -> Result<Connection, Error> {
+    async fn log_in(&self, host: usize, mode: SslMode) -> Result<PostgresConnection, Error> {
         let Host { name, address, port } = &self.hosts[host];
         let mut config = self.config.clone();
         config.host(name).port(*port).ssl_mode(mode);
@@ -173,7 +173,7 @@ impl Server {
                 Error::Driver(error)
             }
         })?;
-        Ok(Connection { client, host, tls, io: AbortOnDropHandle::new(tokio::spawn(io)) })
+        Ok(PostgresConnection { client, host, tls, io: AbortOnDropHandle::new(tokio::spawn(io)) })
     }
 }
 
@@ -187,8 +187,9 @@ fn config(parameters: &Parameters) -> Result<Config, String> {
         ("prefer", ChannelBinding::Prefer),
         ("require", ChannelBinding::Require),
     ];
-    let number =
-        |name, default| Ok::<_, String>(parameters.number::<u32>(name)?.filter(|it| *it > 0).unwrap_or(default));
+    let number = |name, default| {
+        Ok::<_, String>(parameters.number::<u32>(name)?.filter(|number| *number > 0).unwrap_or(default))
+    };
     config
         .dbname(parameters.get("dbname").unwrap_or(&user))
         .user(user)
@@ -207,14 +208,17 @@ fn config(parameters: &Parameters) -> Result<Config, String> {
 fn hosts(parameters: &Parameters) -> Result<Vec<Host>, String> {
     let [names, addresses, ports] = ["host", "hostaddr", "port"].map(|name| parameters.list(name));
     let count = names.len().max(addresses.len()).max(1);
-    if [&names, &addresses].iter().any(|it| ![0, count].contains(&it.len())) || ![0, 1, count].contains(&ports.len()) {
+    if [&names, &addresses].iter().any(|list| ![0, count].contains(&list.len()))
+        || ![0, 1, count].contains(&ports.len())
+    {
         return Err("its lists of hosts, addresses and ports differ in length".into());
     }
     let host = |position: usize| {
         let [name, address, port] = [&names, &addresses, &ports]
-            .map(|all| all.get(position).or(all.first()).copied().filter(|it| !it.is_empty()));
+            .map(|all| all.get(position).or(all.first()).copied().filter(|setting| !setting.is_empty()));
         let port: u16 = port.map_or(Ok(5432), str::parse).map_err(|_| url::malformed())?;
-        let socket = || SOCKETS.into_iter().find(|it| Path::new(it).join(format!(".s.PGSQL.{port}")).exists());
+        let socket =
+            || SOCKETS.into_iter().find(|directory| Path::new(directory).join(format!(".s.PGSQL.{port}")).exists());
         Ok(Host {
             name: name.or(address).or_else(socket).unwrap_or("localhost").to_owned(),
             address: address.map(str::parse).transpose().map_err(|_| "hostaddr must be an IP address")?,
@@ -230,7 +234,7 @@ impl Host {
     }
 }
 
-impl fmt::Display for Server {
+impl fmt::Display for PostgresServer {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let database = self.config.get_dbname().unwrap_or_default();
         let with_port = |Host { name, port, .. }: &Host| {
@@ -245,7 +249,7 @@ impl fmt::Display for Server {
     }
 }
 
-impl Connection {
+impl PostgresConnection {
     /// Cancels the statement in progress. A server that waits for a lock or a standby does not notice a closed socket.
     pub(super) async fn cancel(&self) {
         timeout(CLOSING, self.client.cancel_token().cancel_query(self.tls.clone())).await.ok();

@@ -7,14 +7,14 @@ use prost_types::Timestamp;
 use switchyard_proto::{Kept, v1};
 
 use super::{
-    Error, Events, Progress, Store,
+    Error, EventPage, Store, StoredProgress,
     claims::request,
     database::{
-        Session,
+        DatabaseSession,
         Value::{self, Blob, Text},
     },
     integer,
-    parts::{CHECKPOINTS, EVENTS, HEADER, Run, SECRETS, SUMMARY},
+    parts::{CHECKPOINTS, EVENTS, HEADER, RunRowRef, SECRETS, SUMMARY},
 };
 
 impl Store {
@@ -36,7 +36,7 @@ impl Store {
         let Some((number, info)) = self.infos(&mut session, "id = $1", &[Text(run_id)]).await?.pop() else {
             return session.commit().await.map(|()| None);
         };
-        let run = Run { number, id: run_id };
+        let run = RunRowRef { number, id: run_id };
         let header = self.part(&mut session, run, HEADER).await?.ok_or_else(|| self.lost(run, HEADER))?;
         let summary = self.part(&mut session, run, SUMMARY).await?;
         session.commit().await?;
@@ -48,31 +48,31 @@ impl Store {
     }
 
     /// Returns the next events after sequence number `after`.
-    pub(crate) async fn events(&self, run_id: &str, after: u64) -> Result<Option<Events>, Error> {
+    pub(crate) async fn events(&self, run_id: &str, after: u64) -> Result<Option<EventPage>, Error> {
         let mut session = self.database.snapshot().await?;
         let sql = "SELECT number, last_sequence, finished, verdict FROM runs WHERE id = $1";
         let row = session.row::<(i64, i64, Option<i64>, i64)>(sql, &[Text(run_id)]).await?;
         let Some((number, last, finished, verdict)) = row else { return session.commit().await.map(|()| None) };
-        let run = Run { number, id: run_id };
+        let run = RunRowRef { number, id: run_id };
         let after = integer(after);
         let events = if after < last { self.some_items(&mut session, run, EVENTS, after).await? } else { Vec::new() };
         session.commit().await?;
         let verdict = finished.map(|_| v1::Verdict::try_from(verdict as i32).unwrap_or_default());
-        Ok(Some(Events { events: kept(events), verdict }))
+        Ok(Some(EventPage { events: kept(events), verdict }))
     }
 
     /// Returns all that a new owner continues a run from. Fails as fenced if the run has ended.
-    pub(crate) async fn progress(&self, run_id: &str) -> Result<Progress, Error> {
+    pub(crate) async fn progress(&self, run_id: &str) -> Result<StoredProgress, Error> {
         let mut session = self.database.snapshot().await?;
         let sql = "SELECT number, last_sequence, checkpoints FROM runs WHERE id = $1 AND finished IS NULL";
         let row = session.row::<(i64, i64, i64)>(sql, &[Text(run_id)]).await?;
         let (number, events, checkpoints) = row.ok_or(Error::Fenced)?;
-        let run = Run { number, id: run_id };
+        let run = RunRowRef { number, id: run_id };
         let secrets = self.part(&mut session, run, SECRETS).await?.ok_or_else(|| self.lost(run, SECRETS))?;
         let events = kept(self.all_items(&mut session, run, EVENTS, events).await?);
         let checkpoints = self.all_items(&mut session, run, CHECKPOINTS, checkpoints).await?;
         session.commit().await?;
-        Ok(Progress { secrets, events, checkpoints })
+        Ok(StoredProgress { secrets, events, checkpoints })
     }
 
     /// Returns the checkpoints of a run whose rollout is open.
@@ -80,14 +80,14 @@ impl Store {
         let mut session = self.database.reader().await?;
         let row =
             session.row::<(i64, i64)>("SELECT number, checkpoints FROM runs WHERE id = $1", &[Text(run_id)]).await?;
-        let (number, length) = row.ok_or_else(|| self.lost(Run { number: 0, id: run_id }, CHECKPOINTS))?;
-        self.all_items(&mut session, Run { number, id: run_id }, CHECKPOINTS, length).await
+        let (number, length) = row.ok_or_else(|| self.lost(RunRowRef { number: 0, id: run_id }, CHECKPOINTS))?;
+        self.all_items(&mut session, RunRowRef { number, id: run_id }, CHECKPOINTS, length).await
     }
 
     /// Returns the runs that `condition` selects, with their numbers, in no order.
     pub(super) async fn infos(
         &self,
-        session: &mut Session<'_>,
+        session: &mut DatabaseSession<'_>,
         condition: &str,
         values: &[Value<'_>],
     ) -> Result<Vec<(i64, v1::RunInfo)>, Error> {
@@ -98,7 +98,7 @@ impl Store {
         let rows = session.rows::<(i64, String, i64, i64, Option<i64>, i64, Option<Vec<u8>>)>(&sql, values).await?;
         let mut infos = Vec::with_capacity(rows.len());
         for (number, id, epoch, last_sequence, finished, verdict, info) in rows {
-            let run = Run { number, id: &id };
+            let run = RunRowRef { number, id: &id };
             let info = info.ok_or_else(|| self.lost(run, "description"))?;
             let mut info: v1::RunInfo = self.decode(run, "description", info.into())?;
             info.finished = finished.map(|finished| end_time(info.started, finished));

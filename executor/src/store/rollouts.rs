@@ -12,15 +12,14 @@ use super::{
     Error, Store, Subscriber,
     claims::request,
     database::{
-        Session,
+        DatabaseSession, SqlParameters,
         Value::{Blob, Int, Null, Text},
-        Values,
     },
     digest, integer,
-    keys::{Place, Undecryptable},
+    keys::{Undecryptable, ValueLocation},
     parts::CHECKPOINTS,
-    pool::Work,
-    tasks::{self, NewTask, OF_SERVERS, Task},
+    pool::ConnectionPurpose,
+    tasks::{self, NewTask, OF_SERVERS, StoredTask},
 };
 
 /// The part that stays with the log when a rollout ends. All others are erased then.
@@ -34,7 +33,7 @@ const ROWS: usize = 500;
 
 /// A rollout, by its row and by its id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
+pub(crate) struct RolloutKey {
     pub(crate) number: i64,
     pub(crate) id: String,
 }
@@ -53,11 +52,11 @@ pub(crate) struct NewRollout {
     /// The design, and the keys under which its deployments are reserved from the start.
     pub(crate) design: String,
     pub(crate) reserves: BTreeSet<[u8; 16]>,
-    pub(crate) first: Change,
+    pub(crate) first: RolloutCommit,
 }
 
 /// What is committed together.
-pub(crate) struct Change {
+pub(crate) struct RolloutCommit {
     /// The next row of the log.
     pub(crate) entries: Vec<u8>,
     pub(crate) info: v1::RolloutInfo,
@@ -80,7 +79,7 @@ fn erase_checkpoints(rollout: i64) -> String {
 
 impl Store {
     /// Stores a rollout. Returns `None` if another one has its request id or one of its deployments.
-    pub(crate) async fn create_rollout(&self, new: &NewRollout) -> Result<Option<Key>, Error> {
+    pub(crate) async fn create_rollout(&self, new: &NewRollout) -> Result<Option<RolloutKey>, Error> {
         let id = new.first.info.rollout_id.clone();
         let request = request(&new.request_id);
         let design = digest(&[&new.design]);
@@ -89,7 +88,7 @@ impl Store {
         let values = [Text(&id), if new.request_id.is_empty() { Null } else { Blob(&request) }, Blob(&[0])];
         let Some((number,)) = session.row(sql, &values).await? else { return session.roll_back().await.map(|()| None) };
         for keys in Vec::from_iter(&new.reserves).chunks(ROWS) {
-            let mut values = Values(vec![Blob(&design)]);
+            let mut values = SqlParameters(vec![Blob(&design)]);
             let rows: Vec<_> = keys.iter().map(|key| format!("($1, {}, {number})", values.add(Blob(*key)))).collect();
             let sql = format!(
                 "INSERT INTO rollout_deployments (design, place, rollout) VALUES {} ON CONFLICT DO NOTHING",
@@ -99,7 +98,7 @@ impl Store {
                 return session.roll_back().await.map(|()| None);
             }
         }
-        let key = Key { number, id };
+        let key = RolloutKey { number, id };
         for (kind, value) in &new.parts {
             // The last row is shorter than the others, so a reader knows when it has them all.
             for (position, start) in (1..).zip((0..=value.len()).step_by(CHUNK)) {
@@ -114,9 +113,9 @@ impl Store {
     /// store has fewer.
     pub(crate) async fn change_rollout(
         &self,
-        key: &Key,
+        key: &RolloutKey,
         known: i64,
-        decide: impl FnOnce(Vec<Bytes>) -> Result<Option<Change>, Error>,
+        decide: impl FnOnce(Vec<Bytes>) -> Result<Option<RolloutCommit>, Error>,
     ) -> Result<(), Error> {
         let mut session = self.database.transaction().await?;
         let sql = "UPDATE rollouts SET version = version WHERE number = $1 AND id = $2 RETURNING version";
@@ -128,7 +127,7 @@ impl Store {
     }
 
     /// Returns the rows of a log after the first `known`. Fails as fenced if the store has fewer.
-    pub(crate) async fn rollout_log(&self, key: &Key, known: i64) -> Result<Vec<Bytes>, Error> {
+    pub(crate) async fn rollout_log(&self, key: &RolloutKey, known: i64) -> Result<Vec<Bytes>, Error> {
         let sql = "SELECT version FROM rollouts WHERE number = $1 AND id = $2";
         Ok(self.read_log(&mut self.database.reader().await?, sql, key, known).await?.1)
     }
@@ -136,13 +135,13 @@ impl Store {
     /// `sql` returns the number of rows.
     async fn read_log(
         &self,
-        session: &mut Session<'_>,
+        session: &mut DatabaseSession<'_>,
         sql: &str,
-        key: &Key,
+        key: &RolloutKey,
         known: i64,
     ) -> Result<(i64, Vec<Bytes>), Error> {
         let version = session.numbers(sql, &[Int(key.number), Text(&key.id)]).await?.pop();
-        let version = version.filter(|it| *it >= known).ok_or(Error::Fenced)?;
+        let version = version.filter(|version| *version >= known).ok_or(Error::Fenced)?;
         let mut rows = Vec::new();
         for first in (known + 1..=version).step_by(ROWS) {
             rows.extend(self.read_rows(session, key, LOG, (first, version.min(first + integer(ROWS) - 1))).await?);
@@ -152,10 +151,10 @@ impl Store {
 
     async fn commit_change(
         &self,
-        mut session: Session<'_>,
-        key: &Key,
+        mut session: DatabaseSession<'_>,
+        key: &RolloutKey,
         version: i64,
-        change: &Change,
+        change: &RolloutCommit,
     ) -> Result<(), Error> {
         self.put_row(&mut session, key, (LOG, version), &change.entries).await?;
         let number = key.number;
@@ -164,7 +163,8 @@ impl Store {
                 "INSERT INTO webhook_deliveries (webhook, rollout, version) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
             session.execute(sql, &[Blob(subscriber), Int(number), Int(version - 1)]).await?;
         }
-        let info = self.keys.encrypt(Place { of: &key.id, kind: INFO, position: 0 }, &change.info.encode_to_vec());
+        let info =
+            self.keys.encrypt(ValueLocation { of: &key.id, kind: INFO, position: 0 }, &change.info.encode_to_vec());
         session
             .execute(
                 "UPDATE rollouts SET version = $2, info = $3 WHERE number = $1",
@@ -186,22 +186,22 @@ impl Store {
     }
 
     /// Deletes a rollout with its tasks and its reservations. Nothing has to be decrypted for that.
-    pub(crate) async fn delete_rollout(&self, Key { number, .. }: &Key) -> Result<(), Error> {
+    pub(crate) async fn delete_rollout(&self, RolloutKey { number, .. }: &RolloutKey) -> Result<(), Error> {
         let sql = format!("{}; DELETE FROM rollouts WHERE number = {number}", erase_checkpoints(*number));
         self.database.transaction().await?.commit_after(&sql).await
     }
 
-    pub(crate) async fn find_rollout(&self, by: By<'_>) -> Result<Option<Key>, Error> {
+    pub(crate) async fn find_rollout(&self, by: By<'_>) -> Result<Option<RolloutKey>, Error> {
         let (column, value) = match by {
             By::Id(id) => ("id", Text(id)),
             By::Number(number) => ("number", Int(number)),
             By::Request(id) => ("request", Blob(&request(id))),
         };
         let sql = format!("SELECT number, id FROM rollouts WHERE {column} = $1");
-        Ok(self.database.reader().await?.row(&sql, &[value]).await?.map(|(number, id)| Key { number, id }))
+        Ok(self.database.reader().await?.row(&sql, &[value]).await?.map(|(number, id)| RolloutKey { number, id }))
     }
 
-    pub(crate) async fn rollout_part(&self, key: &Key, kind: &str) -> Result<Bytes, Error> {
+    pub(crate) async fn rollout_part(&self, key: &RolloutKey, kind: &str) -> Result<Bytes, Error> {
         let mut session = self.database.reader().await?;
         let mut value = Vec::new();
         let mut rows = 0;
@@ -216,9 +216,9 @@ impl Store {
     pub(crate) async fn rollout_versions(&self, numbers: &[i64]) -> Result<HashMap<i64, i64>, Error> {
         let mut all = HashMap::new();
         for some in numbers.chunks(ROWS) {
-            let (list, values) = Values::numbers(some);
+            let (list, values) = SqlParameters::numbers(some);
             let sql = format!("SELECT number, version FROM rollouts WHERE number IN {list}");
-            all.extend(self.database.session(Work::Poll).await?.rows::<(i64, i64)>(&sql, &values).await?);
+            all.extend(self.database.session(ConnectionPurpose::Poll).await?.rows::<(i64, i64)>(&sql, &values).await?);
         }
         Ok(all)
     }
@@ -229,7 +229,7 @@ impl Store {
         v1::ListRolloutsRequest { open, rollout_id_prefix, .. }: &v1::ListRolloutsRequest,
         before: i64,
         most: usize,
-    ) -> Result<Vec<(Key, v1::RolloutInfo)>, Error> {
+    ) -> Result<Vec<(RolloutKey, v1::RolloutInfo)>, Error> {
         let open = if *open { "AND finished IS NULL" } else { "" };
         let sql = format!(
             "SELECT number, id, info FROM rollouts WHERE number < $1 AND substr(id, 1, length($2)) = $2 {open} ORDER BY number DESC LIMIT $3"
@@ -241,9 +241,9 @@ impl Store {
             .rows(&sql, &[Int(before), Text(rollout_id_prefix), Int(integer(most))])
             .await?;
         let each = rows.into_iter().map(|(number, id, info): (i64, String, Vec<u8>)| {
-            let info = self.keys.decrypt(Place { of: &id, kind: INFO, position: 0 }, info).ok();
-            let info = info.and_then(|it| v1::RolloutInfo::decode(it).ok()).unwrap_or_default();
-            (Key { number, id: id.clone() }, v1::RolloutInfo { rollout_id: id, ..info })
+            let info = self.keys.decrypt(ValueLocation { of: &id, kind: INFO, position: 0 }, info).ok();
+            let info = info.and_then(|decrypted| v1::RolloutInfo::decode(decrypted).ok()).unwrap_or_default();
+            (RolloutKey { number, id: id.clone() }, v1::RolloutInfo { rollout_id: id, ..info })
         });
         Ok(each.collect())
     }
@@ -264,7 +264,7 @@ impl Store {
     /// Reserves a further key for the rollout of a task. Returns the id of another rollout if that has the key.
     pub(crate) async fn reserve_deployment(
         &self,
-        task: Task,
+        task: StoredTask,
         design: &str,
         key: &[u8; 16],
     ) -> Result<Option<String>, Error> {
@@ -281,26 +281,26 @@ impl Store {
     }
 
     /// Returns the error for a part of a rollout that is missing or has been changed.
-    pub(crate) fn lost_of_rollout(&self, key: &Key, kind: &str) -> Error {
+    pub(crate) fn lost_of_rollout(&self, key: &RolloutKey, kind: &str) -> Error {
         self.database.damaged(format_args!("the {kind} of rollout {} cannot be read", key.id))
     }
 
     async fn put_row(
         &self,
-        session: &mut Session<'_>,
-        key: &Key,
+        session: &mut DatabaseSession<'_>,
+        key: &RolloutKey,
         (kind, position): (&str, i64),
         value: &[u8],
     ) -> Result<(), Error> {
-        let encrypted = self.keys.encrypt(Place { of: &key.id, kind, position }, value);
+        let encrypted = self.keys.encrypt(ValueLocation { of: &key.id, kind, position }, value);
         let sql = "INSERT INTO rollout_parts (rollout, kind, position, encrypted) VALUES ($1, $2, $3, $4)";
         session.execute(sql, &[Int(key.number), Text(kind), Int(position), Blob(&encrypted)]).await.map(drop)
     }
 
     async fn read_rows(
         &self,
-        session: &mut Session<'_>,
-        key: &Key,
+        session: &mut DatabaseSession<'_>,
+        key: &RolloutKey,
         kind: &str,
         (first, last): (i64, i64),
     ) -> Result<Vec<Bytes>, Error> {
@@ -309,7 +309,7 @@ impl Store {
             session.rows::<(Vec<u8>,)>(sql, &[Int(key.number), Text(kind), Int(first), Int(last)]).await?.into_iter();
         let each = (first..=last).map(|position| {
             let (value,) = rows.next().ok_or(Undecryptable::Damaged)?;
-            self.keys.decrypt(Place { of: &key.id, kind, position }, value)
+            self.keys.decrypt(ValueLocation { of: &key.id, kind, position }, value)
         });
         each.collect::<Result<_, _>>().map_err(|why| match why {
             Undecryptable::Damaged => self.lost_of_rollout(key, kind),

@@ -32,7 +32,7 @@ pub(super) enum Error {
 type Job = Box<dyn FnOnce(&rusqlite::Connection) + Send>;
 
 /// If this is dropped, the thread ends its statement and closes the connection, which rolls a transaction back.
-pub(super) struct Connection {
+pub(super) struct SqliteConnection {
     /// Holds one job at most, since a connection is dropped when its user stops waiting for a statement.
     jobs: mpsc::Sender<Job>,
     /// Its sender is dropped when the file is closed.
@@ -51,7 +51,7 @@ impl From<rusqlite::Error> for Error {
     }
 }
 
-impl Connection {
+impl SqliteConnection {
     /// Opens a file, which must exist.
     pub(super) async fn open(path: &Path) -> Result<Self, Error> {
         let (jobs, received) = mpsc::channel::<Job>();
@@ -164,8 +164,8 @@ fn bind(statement: &mut Statement<'_>, values: &[Value]) -> rusqlite::Result<()>
 mod tests {
     use super::*;
 
-    async fn open(file: &tempfile::NamedTempFile) -> Connection {
-        Connection::open(file.path()).await.unwrap()
+    async fn open(file: &tempfile::NamedTempFile) -> SqliteConnection {
+        SqliteConnection::open(file.path()).await.unwrap()
     }
 
     #[tokio::test]

@@ -5,11 +5,11 @@ use std::time::Duration;
 use super::{
     Error, Store,
     database::{
-        Session,
+        DatabaseSession,
         Value::{Int, Text},
     },
     integer, millis,
-    pool::Work,
+    pool::ConnectionPurpose,
 };
 
 /// The queue of all rollouts that servers perform.
@@ -26,14 +26,14 @@ pub(super) fn with_checks(queue: i64) -> i64 {
 ///
 /// The numbers are stored, in the column `is_soak`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum TaskKind {
     Run = 0,
     Soak = 1,
     /// Executors of a56267d would hold such a task for ever if they took it for a soak.
     Recheck = 2,
 }
 
-impl Kind {
+impl TaskKind {
     const ALL: [Self; 3] = [Self::Run, Self::Soak, Self::Recheck];
 
     fn stored(self) -> i64 {
@@ -48,12 +48,12 @@ impl Kind {
 
 /// The work that one cluster of a rollout has now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Task {
+pub(crate) struct StoredTask {
     pub(crate) rollout: i64,
     pub(crate) cluster: u32,
     /// Counts the tasks of the cluster.
     pub(crate) number: u32,
-    pub(crate) kind: Kind,
+    pub(crate) kind: TaskKind,
 }
 
 /// A task that begins.
@@ -61,7 +61,7 @@ pub(crate) struct Task {
 pub(crate) struct NewTask {
     pub(crate) cluster: u32,
     pub(crate) number: u32,
-    pub(crate) kind: Kind,
+    pub(crate) kind: TaskKind,
     /// Whether the task comes before those that have waited longer.
     pub(crate) is_urgent: bool,
 }
@@ -75,16 +75,16 @@ pub(crate) enum Deferred {
 }
 
 /// The columns of [`KEY`], and the kind.
-type Row = (i64, i64, i64, i64);
+type TaskRow = (i64, i64, i64, i64);
 
-impl Task {
-    fn of_row((rollout, cluster, number, kind): Row) -> Option<Self> {
-        Some(Self { rollout, cluster: cluster as u32, number: number as u32, kind: Kind::of_stored(kind)? })
+impl StoredTask {
+    fn of_row((rollout, cluster, number, kind): TaskRow) -> Option<Self> {
+        Some(Self { rollout, cluster: cluster as u32, number: number as u32, kind: TaskKind::of_stored(kind)? })
     }
 
     /// Adds a new run to the rollout. Fails as fenced unless `owner` still has the task: another executor may have found that it has
     /// no run, and reported the cluster as untouched.
-    pub(super) async fn add_run(self, session: &mut Session<'_>, run: i64, owner: &str) -> Result<(), Error> {
+    pub(super) async fn add_run(self, session: &mut DatabaseSession<'_>, run: i64, owner: &str) -> Result<(), Error> {
         let sql = "INSERT INTO rollout_runs (run, rollout) SELECT $1, rollout FROM rollout_tasks \
                    WHERE rollout = $2 AND position = $3 AND task = $4 AND owner = $5 {key_share}";
         let values = [Int(run), Int(self.rollout), Int(self.cluster.into()), Int(self.number.into()), Text(owner)];
@@ -117,7 +117,7 @@ pub(super) fn replace(rollout: i64, queue: i64, ended: &[u32], begun: &[NewTask]
 }
 
 /// Returns the end of a query for the tasks of a kind that can be claimed. `$2` and `$3` are the numbers of their queue.
-fn claimable(kind: Kind) -> String {
+fn claimable(kind: TaskKind) -> String {
     format!("FROM rollout_tasks WHERE queue IN ($2, $3) AND is_soak = {} AND expires <= {{now}}", kind.stored())
 }
 
@@ -127,9 +127,9 @@ impl Store {
         &self,
         owner: &str,
         queue: i64,
-        limit: impl Fn(Kind) -> usize,
+        limit: impl Fn(TaskKind) -> usize,
         term: Duration,
-    ) -> Result<Vec<Task>, Error> {
+    ) -> Result<Vec<StoredTask>, Error> {
         let (mut own, claimable_kinds) = self.look_at_queue(owner, queue).await?;
         for kind in claimable_kinds {
             let held = own.iter().filter(|task| task.kind == kind).count();
@@ -144,25 +144,25 @@ impl Store {
                 claimable(kind)
             );
             let values = [Text(owner), Int(queue), Int(with_checks(queue)), Int(integer(room)), Int(millis(term))];
-            let claimed = self.database.writer().await?.rows::<Row>(&sql, &values).await?;
-            own.extend(claimed.into_iter().filter_map(Task::of_row));
+            let claimed = self.database.writer().await?.rows::<TaskRow>(&sql, &values).await?;
+            own.extend(claimed.into_iter().filter_map(StoredTask::of_row));
         }
         Ok(own)
     }
 
     /// Returns the tasks of `owner`, and the kinds of which a task can be claimed.
-    async fn look_at_queue(&self, owner: &str, queue: i64) -> Result<(Vec<Task>, Vec<Kind>), Error> {
+    async fn look_at_queue(&self, owner: &str, queue: i64) -> Result<(Vec<StoredTask>, Vec<TaskKind>), Error> {
         // Every executor asks this several times a second, so one statement answers both questions. It adds a row for each kind
         // that can be claimed, with a number that no rollout has.
         const NO_ROLLOUT: i64 = 0;
         let mut sql = format!("SELECT {KEY}, is_soak FROM rollout_tasks WHERE owner = $1 AND queue IN ($2, $3)");
-        for kind in Kind::ALL {
+        for kind in TaskKind::ALL {
             let row = format!("{NO_ROLLOUT}, 0, 0, {}", kind.stored());
             sql += &format!(" UNION ALL SELECT {row} WHERE EXISTS (SELECT 1 {})", claimable(kind));
         }
         let values = [Text(owner), Int(queue), Int(with_checks(queue))];
-        let rows = self.database.session(Work::Poll).await?.rows::<Row>(&sql, &values).await?;
-        let tasks = rows.into_iter().filter_map(Task::of_row);
+        let rows = self.database.session(ConnectionPurpose::Poll).await?.rows::<TaskRow>(&sql, &values).await?;
+        let tasks = rows.into_iter().filter_map(StoredTask::of_row);
         let (own, added): (Vec<_>, Vec<_>) = tasks.partition(|task| task.rollout != NO_ROLLOUT);
         Ok((own, added.into_iter().map(|row| row.kind).collect()))
     }
@@ -173,14 +173,19 @@ impl Store {
             "UPDATE rollout_tasks SET expires = {{now}} + $2 WHERE ({KEY}) IN \
              (SELECT {KEY} FROM rollout_tasks WHERE owner = $1 {{skip_updated}})"
         );
-        self.database.session(Work::Renew).await?.execute(&sql, &[Text(owner), Int(millis(term))]).await.map(drop)
+        self.database
+            .session(ConnectionPurpose::Renew)
+            .await?
+            .execute(&sql, &[Text(owner), Int(millis(term))])
+            .await
+            .map(drop)
     }
 
     /// Gives a task that has to wait back to the queue, behind all others and for at least `pause`.
     pub(crate) async fn defer_task(
         &self,
         owner: &str,
-        task: Task,
+        task: StoredTask,
         whom: Deferred,
         pause: Duration,
     ) -> Result<(), Error> {

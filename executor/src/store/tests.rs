@@ -46,7 +46,7 @@ fn new_run(id: &str) -> NewRun {
         request_id: String::new(),
         contexts: BTreeSet::new(),
         header: v1::PlanHeader { clusters: vec!["planted header".into()], ..Default::default() },
-        plan: Plan { head: format!("planted head of {id}").into(), steps: "planted steps".into() },
+        plan: EncodedPlan { head: format!("planted head of {id}").into(), steps: "planted steps".into() },
         secrets: "planted secrets".into(),
     }
 }
@@ -57,17 +57,17 @@ fn event(sequence: u64, size: usize) -> Kept<v1::ExecuteResponse> {
     Kept::from(&v1::ExecuteResponse { sequence, time: None, event })
 }
 
-fn batch(first_sequence: u64, events: u64) -> Batch {
+fn batch(first_sequence: u64, events: u64) -> CommitBatch {
     let events = (first_sequence..first_sequence + events).map(|sequence| event(sequence, 0)).collect();
-    Batch { first_sequence, events, first_checkpoint: 0, checkpoints: Vec::new(), end: None }
+    CommitBatch { first_sequence, events, first_checkpoint: 0, checkpoints: Vec::new(), end: None }
 }
 
-fn ending(batch: Batch, verdict: v1::Verdict) -> Batch {
+fn ending(batch: CommitBatch, verdict: v1::Verdict) -> CommitBatch {
     let summary = v1::RunSummary { run_id: "planted summary".into(), ..Default::default() };
-    Batch { end: Some(End { verdict, summary: Some(summary) }), ..batch }
+    CommitBatch { end: Some(RunResult { verdict, summary: Some(summary) }), ..batch }
 }
 
-async fn start(store: &Store, run: &NewRun) -> Claim {
+async fn start(store: &Store, run: &NewRun) -> RunClaim {
     store.create(run, "one", LONG).await.unwrap().unwrap()
 }
 
@@ -93,7 +93,7 @@ async fn a_run_is_read_as_it_was_written_by_another_process() {
     let mut run = new_run("a");
     run.plan.steps = (0..2_500_000_u32).map(|index| (index % 251) as u8).collect();
     let claim = start(&writer, &run).await;
-    writer.append(&claim, &Batch { checkpoints: vec!["one".into(), "".into()], ..batch(1, 3) }).await.unwrap();
+    writer.append(&claim, &CommitBatch { checkpoints: vec!["one".into(), "".into()], ..batch(1, 3) }).await.unwrap();
 
     let info = v1::RunInfo { epoch: 1, last_sequence: 3, ..run.info.clone() };
     assert_eq!(reader.find("a").await.unwrap(), Some(info));
@@ -126,7 +126,10 @@ async fn a_large_batch_is_read_in_bounded_pieces() {
     let files = Files::new();
     let store = files.open().await;
     let events: Vec<_> = (1..=40).map(|sequence| event(sequence, 100_000)).collect();
-    store.append(&start(&store, &new_run("a")).await, &Batch { events: events.clone(), ..batch(1, 0) }).await.unwrap();
+    store
+        .append(&start(&store, &new_run("a")).await, &CommitBatch { events: events.clone(), ..batch(1, 0) })
+        .await
+        .unwrap();
     let mut read = Vec::new();
     while read.len() < events.len() {
         let some = store.events("a", read.len() as u64).await.unwrap().unwrap().events;
@@ -143,7 +146,7 @@ async fn the_files_show_nothing_of_a_run_and_lose_what_is_erased() {
     let has = |stored: &[u8], part: &[u8]| stored.windows(part.len()).any(|window| window == part);
     let store = files.open().await;
     let claim = start(&store, &NewRun { request_id: "planted request".into(), ..new_run("the run") }).await;
-    store.append(&claim, &Batch { checkpoints: vec!["planted checkpoint".into()], ..batch(1, 1) }).await.unwrap();
+    store.append(&claim, &CommitBatch { checkpoints: vec!["planted checkpoint".into()], ..batch(1, 1) }).await.unwrap();
     store.cancel("the run", "planted reason").await.unwrap();
     let sql = "SELECT encrypted FROM run_parts WHERE kind IN ('secrets', 'checkpoints')";
     let erased = store.database.reader().await.unwrap().rows::<(Vec<u8>,)>(sql, &[]).await.unwrap();
@@ -330,7 +333,7 @@ async fn a_batch_after_a_gap_is_refused() {
     let store = files.open().await;
     let claim = start(&store, &new_run("a")).await;
     assert_eq!(store.append(&claim, &batch(2, 1)).await, Err(Error::Fenced));
-    let late = Batch { first_checkpoint: 1, checkpoints: vec!["late".into()], ..batch(1, 1) };
+    let late = CommitBatch { first_checkpoint: 1, checkpoints: vec!["late".into()], ..batch(1, 1) };
     assert_eq!(store.append(&claim, &late).await, Err(Error::Fenced));
     assert_eq!(store.find("a").await.unwrap().unwrap().last_sequence, 0);
 }
@@ -377,7 +380,8 @@ async fn compare_with_model(actions: Vec<(Action, usize)>) {
                 let first_checkpoint = checkpoints.len() as u64;
                 let more =
                     (0..more).map(|index| format!("{} {first_checkpoint} {index}", claim.epoch).into()).collect();
-                let batch = Batch { first_checkpoint, checkpoints: more, ..batch(events.len() as u64 + 1, count) };
+                let batch =
+                    CommitBatch { first_checkpoint, checkpoints: more, ..batch(events.len() as u64 + 1, count) };
                 let batch = if ends { ending(batch, v1::Verdict::Succeeded) } else { batch };
                 for _ in 0..times {
                     assert_eq!(store.append(&claim, &batch).await, expected);
@@ -396,7 +400,7 @@ async fn compare_with_model(actions: Vec<(Action, usize)>) {
             Action::Release => {
                 assert_eq!(store.release(&claim).await, expected);
                 released |= holds;
-                store.leave(&claim, false).await.unwrap();
+                store.abandon(&claim, false).await.unwrap();
                 left.insert(claim.epoch);
             }
             Action::Claim => {

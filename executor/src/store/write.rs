@@ -7,24 +7,24 @@ use prost::Message;
 use switchyard_proto::v1;
 
 use super::{
-    Batch, Claim, End, Error, NewRun, Store,
+    CommitBatch, Error, NewRun, RunClaim, RunResult, Store,
     claims::request,
     contexts,
     database::{
-        Session,
+        DatabaseSession,
         Value::{Blob, Int, Null, Text},
     },
     index, integer, millis,
-    parts::{CHECKPOINTS, EVENTS, HEAD, HEADER, Part, Run, SECRETS, SUMMARY},
+    parts::{CHECKPOINTS, EVENTS, HEAD, HEADER, PartRow, RunRowRef, SECRETS, SUMMARY},
 };
 
 impl Store {
     /// Stores a run, claimed by `owner` for `term`, and removes its reservation. Returns `None` if its request id has
     /// another run. It can be repeated after a lost response.
-    pub(crate) async fn create(&self, run: &NewRun, owner: &str, term: Duration) -> Result<Option<Claim>, Error> {
+    pub(crate) async fn create(&self, run: &NewRun, owner: &str, term: Duration) -> Result<Option<RunClaim>, Error> {
         let NewRun { info, request_id, contexts, header, plan, secrets, parent } = run;
         let id = info.run_id.as_str();
-        let claim = |number| Claim { run_id: id.into(), epoch: 1, number };
+        let claim = |number| RunClaim { run_id: id.into(), epoch: 1, number };
         let digest = self.digest_of(&plan.steps).await?;
         let request = request(request_id);
         let request = if request_id.is_empty() { Null } else { Blob(&request) };
@@ -49,13 +49,13 @@ impl Store {
         session.execute("INSERT INTO run_owners (run, epoch) VALUES ($1, 1)", &[Int(number)]).await?;
         index::start(&mut session, number, info, contexts).await?;
         contexts::record(&mut session, number, contexts).await?;
-        let run = Run { number, id };
+        let run = RunRowRef { number, id };
         let parts = [
-            Part::single(HEADER, header.encode_to_vec()),
-            Part::single(HEAD, plan.head.clone()),
-            Part::single(SECRETS, secrets.clone()),
+            PartRow::single(HEADER, header.encode_to_vec()),
+            PartRow::single(HEAD, plan.head.clone()),
+            PartRow::single(SECRETS, secrets.clone()),
         ];
-        self.put(&mut session, run, parts.into_iter().chain(Part::list(CHECKPOINTS, 0, checkpoints))).await?;
+        self.put(&mut session, run, parts.into_iter().chain(PartRow::list(CHECKPOINTS, 0, checkpoints))).await?;
         if let Some((task, _)) = parent {
             task.add_run(&mut session, number, owner).await?;
         } else if !request_id.is_empty() {
@@ -67,7 +67,7 @@ impl Store {
 
     /// Commits a batch, if the claim is still the run's. What is already stored of it is skipped, so it can be repeated
     /// after a lost response.
-    pub(crate) async fn append(&self, claim: &Claim, batch: &Batch) -> Result<(), Error> {
+    pub(crate) async fn append(&self, claim: &RunClaim, batch: &CommitBatch) -> Result<(), Error> {
         let run = claim.run();
         let mut session = self.database.transaction().await?;
         // This lock keeps a takeover out, and lets renewals pass.
@@ -93,10 +93,10 @@ impl Store {
             None => true,
         };
         let checkpoints =
-            Part::list(CHECKPOINTS, count, if has_checkpoints { checkpoints.to_vec() } else { Vec::new() });
+            PartRow::list(CHECKPOINTS, count, if has_checkpoints { checkpoints.to_vec() } else { Vec::new() });
         let summary =
-            batch.end.as_ref().and_then(|it| Some(Part::single(SUMMARY, it.summary.as_ref()?.encode_to_vec())));
-        self.put(&mut session, run, Part::list(EVENTS, sequence, events).chain(checkpoints).chain(summary)).await?;
+            batch.end.as_ref().and_then(|end| Some(PartRow::single(SUMMARY, end.summary.as_ref()?.encode_to_vec())));
+        self.put(&mut session, run, PartRow::list(EVENTS, sequence, events).chain(checkpoints).chain(summary)).await?;
         let end = batch.end.as_ref().map(|end| format!(", finished = {{now}}, verdict = {}", i32::from(end.verdict)));
         let end = end.unwrap_or_default();
         let number = run.number;
@@ -111,14 +111,14 @@ impl Store {
     pub(crate) async fn probe(&self, bytes: usize) -> Result<(), Error> {
         let uuid = uuid::Uuid::new_v4();
         // Negative, so that it uses up no number of a run.
-        let run = Run { number: -1 - i64::from(uuid.as_fields().0), id: &uuid.to_string() };
+        let run = RunRowRef { number: -1 - i64::from(uuid.as_fields().0), id: &uuid.to_string() };
         let number = run.number;
         let mut session = self.database.transaction().await?;
         let sql = "INSERT INTO plans (number, digest, size, used) VALUES ($1, $2, 0, 0)";
         session.execute(sql, &[Int(number), Blob(uuid.as_bytes())]).await?;
         let sql = "INSERT INTO runs (number, id, plan, expires, finished, filters) VALUES ($1, $2, $1, 0, 0, 1)";
         session.execute(sql, &[Int(number), Text(run.id)]).await?;
-        self.put(&mut session, run, std::iter::once(Part::single(HEAD, vec![0; bytes]))).await?;
+        self.put(&mut session, run, std::iter::once(PartRow::single(HEAD, vec![0; bytes]))).await?;
         session
             .commit_after(&format!(
                 "DELETE FROM runs WHERE number = {number}; DELETE FROM plans WHERE number = {number}"
@@ -127,7 +127,7 @@ impl Store {
     }
 
     /// Reports whether the run keeps its checkpoints, because its rollout may still need them.
-    async fn end(&self, session: &mut Session<'_>, run: Run<'_>, end: &End) -> Result<bool, Error> {
+    async fn end(&self, session: &mut DatabaseSession<'_>, run: RunRowRef<'_>, end: &RunResult) -> Result<bool, Error> {
         session.execute("DELETE FROM run_owners WHERE run = $1", &[Int(run.number)]).await?;
         let sql = "SELECT info, (SELECT rollout FROM rollout_runs WHERE run = $1) FROM run_infos WHERE run = $1";
         let (info, rollout) = session.row::<(Vec<u8>, Option<i64>)>(sql, &[Int(run.number)]).await?.unwrap_or_default();

@@ -46,14 +46,14 @@ pub(crate) struct OfStore {
 
 /// What has become of an event for a webhook.
 #[derive(Clone, Copy)]
-pub(crate) enum Sent {
+pub(crate) enum WebhookOutcome {
     Accepted,
     /// It is sent again.
     Failed,
     GivenUp,
 }
 
-impl Sent {
+impl WebhookOutcome {
     fn label(self) -> [KeyValue; 1] {
         let result = match self {
             Self::Accepted => "accepted",
@@ -82,13 +82,13 @@ impl OfStore {
         for result in ["continued", "ended"] {
             own.taken_over.add(0, &[KeyValue::new("result", result)]);
         }
-        for state in (1..).map_while(|it| v1::RolloutState::try_from(it).ok()) {
+        for state in (1..).map_while(|number| v1::RolloutState::try_from(number).ok()) {
             own.rollouts.add(0, &state_label(state.as_str_name()));
         }
         for state in (1..).map_while(|number| v1::CheckState::try_from(number).ok()) {
             own.checks.add(0, &state_label(state.as_str_name()));
         }
-        for sent in [Sent::Accepted, Sent::Failed, Sent::GivenUp] {
+        for sent in [WebhookOutcome::Accepted, WebhookOutcome::Failed, WebhookOutcome::GivenUp] {
             own.events.add(0, &sent.label());
         }
         own.up.record(1, &[]);
@@ -112,7 +112,7 @@ impl OfStore {
         self.checks.add(1, &state_label(state.as_str_name()));
     }
 
-    pub(crate) fn event_sent(&self, sent: Sent) {
+    pub(crate) fn event_sent(&self, sent: WebhookOutcome) {
         self.events.add(1, &sent.label());
     }
 
@@ -181,13 +181,13 @@ pub(crate) fn attempt_repeated(reason: &'static str) {
 }
 
 /// A request to an API server, from sending it until its answer arrives or nobody waits for it any more.
-pub(crate) struct Request {
+pub(crate) struct RequestTimer {
     /// Method and cluster, see [`crate::kubernetes::client::access::Way::known_as`].
     labels: [KeyValue; 2],
     began: tokio::time::Instant,
 }
 
-impl Request {
+impl RequestTimer {
     pub(crate) fn begin(method: &'static str, cluster: &KeyValue) -> Self {
         let labels = [KeyValue::new(attributes::METHOD, attributes::method(method)), cluster.clone()];
         INSTRUMENTS.in_flight.add(1, &labels);
@@ -206,7 +206,7 @@ impl Request {
     }
 }
 
-impl Drop for Request {
+impl Drop for RequestTimer {
     fn drop(&mut self) {
         INSTRUMENTS.in_flight.add(-1, &self.labels);
     }

@@ -9,17 +9,17 @@ use super::ManagedFields;
 /// An object of which the kind and the metadata are read.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Object<'a> {
+pub(crate) struct BorrowedObject<'a> {
     #[serde(borrow)]
     pub(crate) kind: Cow<'a, str>,
     #[serde(borrow)]
-    pub(crate) metadata: Metadata<'a>,
+    pub(crate) metadata: BorrowedMetadata<'a>,
 }
 
-/// Like [`Metadata`](super::Metadata), with the fields that show what a write has changed.
+/// Like [`BorrowedMetadata`](super::BorrowedMetadata), with the fields that show what a write has changed.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct Metadata<'a> {
+pub(crate) struct BorrowedMetadata<'a> {
     #[serde(borrow)]
     pub(crate) name: Cow<'a, str>,
     pub(crate) namespace: String,
@@ -52,7 +52,7 @@ mod tests {
     fn managed_fields_are_borrowed_unless_they_have_escapes() {
         let body =
             br#"{"metadata": {"managedFields": [{"manager": "a\u0026b", "operation": "Apply", "fieldsV1": {}}]}}"#;
-        let object: Object<'_> = serde_json::from_slice(body).unwrap();
+        let object: BorrowedObject<'_> = serde_json::from_slice(body).unwrap();
         let entry = &object.metadata.managed_fields[0];
         assert!(matches!(entry.operation.0, Cow::Borrowed("Apply")));
         assert!(entry.is_applied_by("a&b"));

@@ -91,17 +91,17 @@ pub(crate) struct ResourceEntry {
 /// Groups with all of their kinds (`APIGroupDiscoveryList`).
 #[derive(Deserialize)]
 pub(crate) struct Groups {
-    pub(crate) items: Vec<Group>,
+    pub(crate) items: Vec<ApiGroupDiscovery>,
 }
 
 /// A group with all of its kinds (`APIGroupDiscovery`).
 #[derive(Deserialize)]
-pub(crate) struct Group {
+pub(crate) struct ApiGroupDiscovery {
     #[serde(default)]
     pub(crate) metadata: GroupMetadata,
     /// The versions, in the cluster's order of preference.
     #[serde(deserialize_with = "null_as_default")]
-    pub(crate) versions: Vec<Version>,
+    pub(crate) versions: Vec<DiscoveryVersion>,
 }
 
 /// Name of a group.
@@ -114,7 +114,7 @@ pub(crate) struct GroupMetadata {
 
 /// A version of a group with its kinds (`APIVersionDiscovery`).
 #[derive(Deserialize)]
-pub(crate) struct Version {
+pub(crate) struct DiscoveryVersion {
     pub(crate) version: String,
     #[serde(default)]
     pub(crate) freshness: String,

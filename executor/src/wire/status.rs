@@ -1,4 +1,4 @@
-//! The `Status` in which an API server reports the result of a request
+//! The `ApiStatus` in which an API server reports the result of a request
 //! (<https://kubernetes.io/docs/reference/generated/kubernetes-api/v1.33/#status-v1-meta>).
 
 use serde::Deserialize;
@@ -8,14 +8,14 @@ use crate::mask::Unmasked;
 /// The result of a request, as an API server reports it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Status {
+pub(crate) struct ApiStatus {
     kind: String,
     pub(crate) message: Unmasked,
     pub(crate) reason: Unmasked,
     pub(crate) details: Option<Details>,
 }
 
-/// The object that a `Status` is about, and what is wrong with it.
+/// The object that a `ApiStatus` is about, and what is wrong with it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Details {
@@ -26,7 +26,7 @@ pub(crate) struct Details {
     pub(crate) retry_after_seconds: u64,
 }
 
-/// One cause in a `Status`.
+/// One cause in a `ApiStatus`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct StatusCause {
@@ -35,7 +35,7 @@ pub(crate) struct StatusCause {
     pub(crate) message: Unmasked,
 }
 
-/// The `Status` that answers a DELETE. It proves that an object is gone, so no field may be missing.
+/// The `ApiStatus` that answers a DELETE. It proves that an object is gone, so no field may be missing.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Confirmation {
@@ -52,8 +52,8 @@ pub(crate) struct Confirmed {
     pub(crate) uid: String,
 }
 
-impl Status {
-    /// Parses an answer. A body that is not a `Status` becomes the message.
+impl ApiStatus {
+    /// Parses an answer. A body that is not a `ApiStatus` becomes the message.
     pub(crate) fn read(body: &[u8]) -> Self {
         serde_json::from_slice(body)
             .unwrap_or_else(|_| Self { message: String::from_utf8_lossy(body).into_owned().into(), ..Self::default() })

@@ -74,7 +74,7 @@ fn set(text: String) -> Option<String> {
 }
 
 fn without_nulls(mut map: Value) -> Value {
-    map.as_object_mut().into_iter().for_each(|it| it.retain(|_, value| !value.is_null()));
+    map.as_object_mut().into_iter().for_each(|map| map.retain(|_, value| !value.is_null()));
     map
 }
 
@@ -96,10 +96,11 @@ pub fn on_clusters(all: &PlanRequest, clusters: Vec<String>) -> PlanRequest {
     let mut request = PlanRequest { clusters, ..all.clone() };
     // A cluster that the request does not have at all is a mistake, which planning reports.
     let others = &HashSet::<_>::from_iter(&all.clusters) - &HashSet::from_iter(&request.clusters);
-    let elsewhere = request.placements.extract_if(.., |it| {
-        it.clusters.extract_if(.., |it| others.contains(it)).count() > 0 && it.clusters.is_empty()
+    let elsewhere = request.placements.extract_if(.., |placement| {
+        placement.clusters.extract_if(.., |cluster| others.contains(cluster)).count() > 0
+            && placement.clusters.is_empty()
     });
-    request.except.extend(elsewhere.flat_map(|it| it.components));
+    request.except.extend(elsewhere.flat_map(|placement| placement.components));
     request
 }
 

@@ -28,7 +28,11 @@ pub(crate) fn problems_in(refusal: Refusal, origins: Origins) -> Box<dyn Iterato
         ..v1::Problem::default()
     });
     Box::new(
-        problems.into_iter().map(move |it| problem(it, &origins)).chain(addresses.into_iter().map(address)).chain(more),
+        problems
+            .into_iter()
+            .map(move |planner_problem| problem(planner_problem, &origins))
+            .chain(addresses.into_iter().map(address))
+            .chain(more),
     )
 }
 
@@ -37,7 +41,10 @@ fn problem(problem: Problem, origins: &Origins) -> v1::Problem {
     let (code, hint) = problem.code_and_hint();
     let Problem { component, field, at, place, earlier, message, .. } = problem;
     let (component_id, component) = component.map(|Subject { id, name }| (id, name)).unwrap_or_default();
-    let places = place.map(|place| (at, place)).into_iter().chain(earlier.and_then(|it| Some((it.at, it.place?))));
+    let places = place
+        .map(|place| (at, place))
+        .into_iter()
+        .chain(earlier.and_then(|earlier| Some((earlier.at, earlier.place?))));
     let places: Vec<_> = places.collect();
     v1::Problem {
         code: code.into(),

@@ -6,11 +6,11 @@ use switchyard_proto::v1;
 use super::Mistakes;
 use crate::budget::Budget;
 use crate::registry::form::{Form, Model};
-use crate::registry::{Address, Chart, Port, Protocol, Registrant, Values, values};
+use crate::registry::{Address, Chart, ModelValues, Port, Protocol, Registrant, values};
 
 /// Reads the values of the registry's charts.
-pub(super) fn values(registry: &v1::Registry, mistakes: &mut Mistakes, budget: &Budget) -> Values {
-    let mut all = Values::default();
+pub(super) fn values(registry: &v1::Registry, mistakes: &mut Mistakes, budget: &Budget) -> ModelValues {
+    let mut all = ModelValues::default();
     for (index, model) in registry.models.iter().enumerate() {
         let Some(chart) = model.chart.as_ref().filter(|chart| !chart.values.is_empty()) else { continue };
         match values::of_text(&chart.values, budget) {

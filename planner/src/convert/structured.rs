@@ -9,7 +9,7 @@ use crate::problem::{Kind, Problem};
 
 /// Returns the tree, and a doubt for each number that a double may not represent exactly.
 pub(super) fn tree(structured: Struct, limits: &Limits) -> Result<(Node<'static>, Vec<Doubt>), Box<Problem>> {
-    let mut reader = Reader { limits, next: 0, doubts: Vec::new() };
+    let mut reader = StructReader { limits, next: 0, doubts: Vec::new() };
     let node = reader.map(structured, 1, &Path::root)?;
     Ok((node, reader.doubts))
 }
@@ -19,13 +19,13 @@ const EXACT: f64 = 9_007_199_254_740_992.0;
 /// Maximum number of doubts reported.
 const MOST_DOUBTS: usize = 100;
 
-struct Reader<'l> {
+struct StructReader<'l> {
     limits: &'l Limits,
     next: usize,
     doubts: Vec<Doubt>,
 }
 
-impl Reader<'_> {
+impl StructReader<'_> {
     // The depth limit bounds the recursion.
     fn node(
         &mut self,
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_a_double_cannot_hold_are_doubted_by_name() {
+    fn numbers_that_a_double_cannot_hold_get_a_warning_by_name() {
         let number = |number| ProtoValue { kind: Some(Proto::NumberValue(number)) };
         let fields =
             [("a".to_owned(), number(9_007_199_254_740_993.0)), ("b".to_owned(), number(-9_007_199_254_740_991.0))];

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::fields::{Context, Reader, find, scalar};
+use super::fields::{ComponentReader, Context, find, scalar};
 use super::reference::References;
 use super::{Component, Components, Design, Ignored, Layout, Position, Unread, is_group, is_no_id};
 use crate::document::{Map, Node, Text, Value};
@@ -75,7 +75,7 @@ pub(super) fn component<'t>(
     let given_id = context.plain(map.get("id"));
     let id = context.id(&given_id, &position);
     let name = context.plain(map.get("displayName"));
-    let mut reader = Reader { context, position: &position, id, name, problems, is_lenient: false };
+    let mut reader = ComponentReader { context, position: &position, id, name, problems, is_lenient: false };
 
     let id = reader.id(&map, &given_id);
     let name = reader.text(&map, &["displayName"]);

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 
-use super::keys::{self, Clash, Finding};
+use super::keys::{self, Clash, KeyFinding};
 use super::reference::References;
 use super::{Dependency, MOST_ID, Position, Renamed, derived_id, is_no_id};
 use crate::document::{At, Map, Node, Path, Text, Value, written};
@@ -35,12 +35,12 @@ impl From<Keys> for Location {
 pub struct Field<'t> {
     /// Where it is.
     pub location: Location,
-    text: Read<'t>,
+    text: FieldText<'t>,
 }
 
 /// The text of a field, as it was read.
 #[derive(Clone)]
-enum Read<'t> {
+enum FieldText<'t> {
     /// Never empty.
     Given(Cow<'t, str>),
     Missing,
@@ -56,27 +56,27 @@ impl<'t> Field<'t> {
 
     /// Creates a field whose value cannot be used, which is reported elsewhere.
     pub(super) fn reported(location: Location) -> Self {
-        Self { location, text: Read::Reported }
+        Self { location, text: FieldText::Reported }
     }
 
     /// Reports whether it has no text, and no problem that explains why.
     pub fn is_missing(&self) -> bool {
-        matches!(self.text, Read::Missing)
+        matches!(self.text, FieldText::Missing)
     }
 
     /// Returns its text.
     pub fn text(&self) -> Cow<'t, str> {
         match &self.text {
-            Read::Given(text) => text.clone(),
-            Read::Missing | Read::Reported => Cow::Borrowed(""),
+            FieldText::Given(text) => text.clone(),
+            FieldText::Missing | FieldText::Reported => Cow::Borrowed(""),
         }
     }
 
     /// Returns its text.
     pub fn into_text(self) -> Cow<'t, str> {
         match self.text {
-            Read::Given(text) => text,
-            Read::Missing | Read::Reported => Cow::Borrowed(""),
+            FieldText::Given(text) => text,
+            FieldText::Missing | FieldText::Reported => Cow::Borrowed(""),
         }
     }
 
@@ -88,8 +88,8 @@ impl<'t> Field<'t> {
     /// Converts its text.
     pub(super) fn map(self, change: impl FnOnce(Cow<'t, str>) -> Cow<'t, str>) -> Self {
         match self.text {
-            Read::Given(text) => Self { text: change(text).into(), ..self },
-            Read::Missing | Read::Reported => self,
+            FieldText::Given(text) => Self { text: change(text).into(), ..self },
+            FieldText::Missing | FieldText::Reported => self,
         }
     }
 
@@ -105,8 +105,8 @@ impl Deref for Field<'_> {
 
     fn deref(&self) -> &str {
         match &self.text {
-            Read::Given(text) => text,
-            Read::Missing | Read::Reported => "",
+            FieldText::Given(text) => text,
+            FieldText::Missing | FieldText::Reported => "",
         }
     }
 }
@@ -117,7 +117,7 @@ impl fmt::Display for Field<'_> {
     }
 }
 
-impl<'t> From<Cow<'t, str>> for Read<'t> {
+impl<'t> From<Cow<'t, str>> for FieldText<'t> {
     fn from(text: Cow<'t, str>) -> Self {
         if text.is_empty() { Self::Missing } else { Self::Given(text) }
     }
@@ -148,7 +148,7 @@ impl<'t> Context<'t> {
 }
 
 /// Reads the fields of one component.
-pub(super) struct Reader<'r, 't> {
+pub(super) struct ComponentReader<'r, 't> {
     pub(super) context: &'r Context<'t>,
     pub(super) position: &'r Position<'t>,
     /// The component's id. It becomes a [`Subject`], with the name, only when there is a problem.
@@ -159,7 +159,7 @@ pub(super) struct Reader<'r, 't> {
     pub(super) is_lenient: bool,
 }
 
-impl<'t> Reader<'_, 't> {
+impl<'t> ComponentReader<'_, 't> {
     /// Reports a problem of the component.
     fn report(&mut self, kind: Kind, field: impl Into<String>, at: At, message: impl Into<String>) {
         self.problems.push(Problem::new(kind, field, at, message).of(Subject::new(&self.id, &self.name)));
@@ -182,15 +182,17 @@ impl<'t> Reader<'_, 't> {
     }
 
     fn text_of(&mut self, node: Option<&Node<'t>>, keys: Keys) -> Field<'t> {
-        let Some(node) = node else { return Field { location: keys.into(), text: Read::Missing } };
+        let Some(node) = node else { return Field { location: keys.into(), text: FieldText::Missing } };
         let position = self.position;
         let text = match scalar(node, self.context.source) {
             Some(text) if self.is_lenient => text.into(),
-            Some(text) => self.resolved(text, node.at, || position.field(keys)).map_or(Read::Reported, Read::from),
-            None if self.is_lenient => Read::Missing,
+            Some(text) => {
+                self.resolved(text, node.at, || position.field(keys)).map_or(FieldText::Reported, FieldText::from)
+            }
+            None if self.is_lenient => FieldText::Missing,
             None => {
                 self.wrong_type(node, position.field(keys), "a string");
-                Read::Reported
+                FieldText::Reported
             }
         };
         Field { location: Location { keys, at: Some(node.at) }, text }
@@ -208,7 +210,7 @@ impl<'t> Reader<'_, 't> {
         // Problems refer to the one whose map is there.
         let is_there = |keys: Keys| find(map, &keys[..1]).is_some_and(|node| node.as_map().is_some());
         let keys = if !is_there(one) && is_there(other) { other } else { one };
-        Field { location: keys.into(), text: Read::Missing }
+        Field { location: keys.into(), text: FieldText::Missing }
     }
 
     /// Returns the text that `text` refers to, or `text` itself if it is not a reference. `None` if the reference is invalid, which
@@ -280,8 +282,8 @@ impl<'t> Reader<'_, 't> {
         let mut renamed = Renamed::default();
         keys::tidy(configuration, kind, &mut |finding| {
             let Clash { below, key, at, earlier } = match finding {
-                Finding::Clash(clash) => clash,
-                Finding::Renamed { below, key } => return renamed.add(|| (path(&below()), key.into())),
+                KeyFinding::Clash(clash) => clash,
+                KeyFinding::Renamed { below, key } => return renamed.add(|| (path(&below()), key.into())),
             };
             problems.add(|| {
                 let message = format!(

@@ -25,11 +25,11 @@ pub(super) struct Clash<'a> {
 #[derive(Clone, Copy)]
 struct Trail<'a> {
     parent: Option<&'a Trail<'a>>,
-    key: Step<'a>,
+    key: KeyPathSegment<'a>,
 }
 
 #[derive(Clone, Copy)]
-enum Step<'a> {
+enum KeyPathSegment<'a> {
     Key(&'a str),
     Index(usize),
 }
@@ -37,22 +37,22 @@ enum Step<'a> {
 impl Trail<'_> {
     fn key(&self) -> Option<&str> {
         match self.key {
-            Step::Key(key) => Some(key),
-            Step::Index(_) => None,
+            KeyPathSegment::Key(key) => Some(key),
+            KeyPathSegment::Index(_) => None,
         }
     }
 
     fn path(&self) -> Path {
         let path = self.parent.map(Trail::path).unwrap_or_default();
         match self.key {
-            Step::Key(key) => path.key(key),
-            Step::Index(index) => path.index(index),
+            KeyPathSegment::Key(key) => path.key(key),
+            KeyPathSegment::Index(index) => path.index(index),
         }
     }
 }
 
 /// A change to a key.
-pub(super) enum Finding<'a> {
+pub(super) enum KeyFinding<'a> {
     /// Its spaces were removed.
     Renamed {
         /// Its new path, relative to the configuration.
@@ -65,32 +65,32 @@ pub(super) enum Finding<'a> {
 }
 
 /// Receives the findings.
-type Report<'a> = &'a mut dyn FnMut(Finding<'_>);
+type FindingCallback<'a> = &'a mut dyn FnMut(KeyFinding<'_>);
 
 /// Removes spaces from the keys of a configuration and reports each change. Of keys that become equal, the first is kept.
-pub(super) fn tidy(configuration: &mut Map<'_>, kind: &str, report: Report<'_>) {
+pub(super) fn tidy(configuration: &mut Map<'_>, kind: &str, report: FindingCallback<'_>) {
     tidy_map(configuration, matches!(kind, "ConfigMap" | "Secret"), None, report);
 }
 
-fn tidy_map<'t>(map: &mut Map<'t>, holds_data: bool, trail: Option<&Trail<'_>>, report: Report<'_>) {
+fn tidy_map<'t>(map: &mut Map<'t>, holds_data: bool, trail: Option<&Trail<'_>>, report: FindingCallback<'_>) {
     if map.iter().any(|entry| entry.key.contains(' ')) {
         join_keys(map, trail, report);
     }
     for Entry { key, node } in &mut map.0 {
         let nested = matches!(node.value, Value::Map(_) | Value::List(_));
         if nested && !users_own(trail.and_then(Trail::key), key, holds_data) {
-            tidy_node(node, &Trail { parent: trail, key: Step::Key(key) }, report);
+            tidy_node(node, &Trail { parent: trail, key: KeyPathSegment::Key(key) }, report);
         }
     }
 }
 
-fn tidy_node(node: &mut Node<'_>, trail: &Trail<'_>, report: Report<'_>) {
+fn tidy_node(node: &mut Node<'_>, trail: &Trail<'_>, report: FindingCallback<'_>) {
     match &mut node.value {
         Value::Map(map) => tidy_map(map, false, Some(trail), report),
         Value::List(list) => {
             for (index, item) in list.iter_mut().enumerate() {
                 if matches!(item.value, Value::Map(_) | Value::List(_)) {
-                    tidy_node(item, &Trail { parent: Some(trail), key: Step::Index(index) }, report);
+                    tidy_node(item, &Trail { parent: Some(trail), key: KeyPathSegment::Index(index) }, report);
                 }
             }
         }
@@ -98,14 +98,14 @@ fn tidy_node(node: &mut Node<'_>, trail: &Trail<'_>, report: Report<'_>) {
     }
 }
 
-fn join_keys(map: &mut Map<'_>, trail: Option<&Trail<'_>>, report: Report<'_>) {
+fn join_keys(map: &mut Map<'_>, trail: Option<&Trail<'_>>, report: FindingCallback<'_>) {
     let entries = std::mem::take(&mut map.0);
     let mut seen = std::collections::HashMap::<_, usize>::with_capacity(entries.len());
     for mut entry in entries {
         if entry.key.contains(' ') {
             let key = joined(&entry.key);
             let below = || trail.map(Trail::path).unwrap_or_default().key(&key);
-            report(Finding::Renamed { below: &below, key: &entry.key });
+            report(KeyFinding::Renamed { below: &below, key: &entry.key });
             entry.key = key;
         }
         match seen.get(&entry.key).map(|&index| &map.0[index].node) {
@@ -113,7 +113,7 @@ fn join_keys(map: &mut Map<'_>, trail: Option<&Trail<'_>>, report: Report<'_>) {
             Some(&Node { at: earlier, .. }) => {
                 let below = || trail.map(Trail::path).unwrap_or_default().key(&entry.key);
                 let clash = Clash { below: &below, key: &entry.key, at: entry.node.at, earlier };
-                report(Finding::Clash(clash));
+                report(KeyFinding::Clash(clash));
             }
             None => {
                 seen.insert(entry.key.clone(), map.0.len());
@@ -151,7 +151,7 @@ mod tests {
         let Some(Node { value: Value::Map(mut map), .. }) = node else { panic!("a map") };
         let mut clashes = Vec::new();
         tidy(&mut map, kind, &mut |finding| {
-            if let Finding::Clash(clash) = finding {
+            if let KeyFinding::Clash(clash) = finding {
                 clashes.push((clash.below)().to_string());
             }
         });

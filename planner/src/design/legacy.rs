@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::fields::{Context, Field, Reader, find, scalar};
+use super::fields::{ComponentReader, Context, Field, find, scalar};
 use super::reference::References;
 use super::{Component, Components, Design, Ignored, Layout, Position, Unread, derived_id, is_group, is_no_id};
 use crate::document::{At, Entry, Map, Node, Text, Value};
@@ -69,7 +69,8 @@ pub(super) fn component<'t>(
     let given_id = drawn_id.map_or_else(|| context.plain(map.get("id")), Cow::Owned);
     let name = Some(context.plain(map.get("name"))).filter(|name| !name.is_empty()).unwrap_or(key);
     let id = context.id(&given_id, &position);
-    let mut reader = Reader { context, position: &position, id, name: name.clone(), problems, is_lenient: false };
+    let mut reader =
+        ComponentReader { context, position: &position, id, name: name.clone(), problems, is_lenient: false };
 
     let id = reader.id(&map, &given_id);
     let name = Field::new(reader.text(&map, &["name"]).location, name);
@@ -128,7 +129,7 @@ fn without_suffix(kind: Cow<'_, str>) -> Cow<'_, str> {
 
 /// Moves the service's namespace, labels and annotations to where the current generation has them. They replace the values
 /// in the settings; the rest of `settings.metadata` is kept.
-fn metadata<'t>(reader: &mut Reader<'_, 't>, map: &mut Map<'t>, configuration: &mut Map<'t>) {
+fn metadata<'t>(reader: &mut ComponentReader<'_, 't>, map: &mut Map<'t>, configuration: &mut Map<'t>) {
     let namespace = reader.text(map, LAYOUT.namespace);
     let mut parts = Vec::new();
     if !namespace.is_empty() {

@@ -33,7 +33,7 @@ pub(super) const LAYOUT: Layout = Layout {
 };
 
 /// Reads the objects in some documents.
-pub(crate) struct Reader<'r, 't> {
+pub(crate) struct ManifestReader<'r, 't> {
     pub(crate) source: Option<Text<'t>>,
     pub(crate) origins: &'r Origins,
     pub(crate) default_namespace: &'r str,
@@ -49,7 +49,7 @@ pub(crate) struct LeftOut<'t> {
     pub(crate) repeated: Vec<Component<'t>>,
 }
 
-impl<'t> Reader<'_, 't> {
+impl<'t> ManifestReader<'_, 't> {
     /// Returns the objects as a design without id and name. `name` is the one that the request gives it.
     pub(crate) fn read(&mut self, documents: Vec<Node<'t>>, name: &str) -> Result<(Design<'t>, LeftOut<'t>), Spent> {
         let mut objects = Vec::new();
@@ -296,7 +296,9 @@ fn name_if_generated(object: &mut Component<'_>) {
         return;
     }
     let metadata = object.configuration.map_mut("metadata");
-    let Some(prefix) = metadata.get("generateName").and_then(Node::as_str).filter(|it| !it.is_empty()) else { return };
+    let Some(prefix) = metadata.get("generateName").and_then(Node::as_str).filter(|prefix| !prefix.is_empty()) else {
+        return;
+    };
     // API servers cut the prefix like this, so that the name fits into a label.
     let name = format!("{}xxxxx", &prefix[..prefix.floor_char_boundary(58)]);
     let Some(prefix) = metadata.remove("generateName") else { return };

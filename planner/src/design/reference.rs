@@ -100,7 +100,7 @@ impl References {
     pub(super) fn collect(root: &Node<'_>, legacy: bool, limits: &Limits, budget: &Budget) -> Self {
         let mut found = HashMap::new();
         let services = legacy.then(|| root.get(&["services"])).flatten();
-        let mut document = Document { root, services, maps: HashMap::new(), budget };
+        let mut document = ReferencedDocument { root, services, maps: HashMap::new(), budget };
         let mut left = limits.expanded_bytes.saturating_sub(budget.expanded());
         let mut any = false;
         let mut todo = vec![root];
@@ -202,7 +202,7 @@ fn path_length(text: &str) -> usize {
 }
 
 /// The document that references point into.
-struct Document<'n, 't> {
+struct ReferencedDocument<'n, 't> {
     root: &'n Node<'t>,
     /// The services of a legacy file, where paths may start as well.
     services: Option<&'n Node<'t>>,
@@ -211,7 +211,7 @@ struct Document<'n, 't> {
     budget: &'n Budget,
 }
 
-impl<'n, 't> Document<'n, 't> {
+impl<'n, 't> ReferencedDocument<'n, 't> {
     /// Returns the string at a path.
     fn look_up<'p: 'n>(&mut self, path: &'p str) -> Result<&'n str, Dead> {
         let keys = keys(path);

@@ -14,12 +14,12 @@ pub(crate) struct Typo {
     pub(crate) field: Path,
     pub(crate) at: At,
     pub(crate) message: String,
-    pub(crate) harm: Harm,
+    pub(crate) impact: TypoImpact,
 }
 
 /// What happens if a typo is ignored.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Harm {
+pub(crate) enum TypoImpact {
     /// An object or the plan is empty.
     Empties,
     /// A setting is lost.
@@ -197,18 +197,18 @@ const MOST: usize = 20;
 
 /// The format of a component.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Format {
+pub(super) enum ComponentFormat {
     Current,
     Legacy,
     Manifest,
 }
 
 /// Returns the typos in a component, with paths relative to it.
-pub(super) fn of_component(component: &Map<'_>, format: Format, source: Option<Text<'_>>) -> Vec<Typo> {
+pub(super) fn of_component(component: &Map<'_>, format: ComponentFormat, source: Option<Text<'_>>) -> Vec<Typo> {
     let all = match format {
-        Format::Current => CURRENT,
-        Format::Legacy => LEGACY,
-        Format::Manifest => MANIFEST,
+        ComponentFormat::Current => CURRENT,
+        ComponentFormat::Legacy => LEGACY,
+        ComponentFormat::Manifest => MANIFEST,
     };
     let mut typos = Vec::new();
     for rules in all {
@@ -218,8 +218,8 @@ pub(super) fn of_component(component: &Map<'_>, format: Format, source: Option<T
         };
         let entries = map.into_iter().flat_map(Map::iter);
         let found = entries.filter_map(|entry| {
-            let (advice, harm) = rules.check(entry, component, format)?;
-            Some(typo(rules.within, entry, &advice, harm, source))
+            let (advice, impact) = rules.check(entry, component, format)?;
+            Some(typo(rules.within, entry, &advice, impact, source))
         });
         typos.extend(found.take(MOST));
     }
@@ -228,13 +228,18 @@ pub(super) fn of_component(component: &Map<'_>, format: Format, source: Option<T
 
 impl Rules {
     /// Returns what to do about an entry, if it is a typo.
-    fn check(&self, Entry { key, node }: &Entry<'_>, component: &Map<'_>, format: Format) -> Option<(String, Harm)> {
+    fn check(
+        &self,
+        Entry { key, node }: &Entry<'_>,
+        component: &Map<'_>,
+        format: ComponentFormat,
+    ) -> Option<(String, TypoImpact)> {
         let key = key.as_ref();
         if self.read.contains(&key) || self.usual.contains(&key) {
             return None;
         }
         if let Some(advice) = of_false_space(key) {
-            return Some((advice, Harm::Empties));
+            return Some((advice, TypoImpact::Empties));
         }
         // Spaces in the keys of a configuration are removed.
         let is_tidied = self.within.first().is_some_and(|first| WHOLE.contains(first)) && key.contains(' ');
@@ -252,7 +257,9 @@ impl Rules {
                 match (known, format) {
                     (Some((_, place)), _) if CONTENT.contains(&key) => [*place, [key].as_slice()].concat(),
                     (Some((_, place)), _) => place.to_vec(),
-                    (None, Format::Current) if holds_content() && is_empty(component.get(WHOLE[0])) => vec![WHOLE[0]],
+                    (None, ComponentFormat::Current) if holds_content() && is_empty(component.get(WHOLE[0])) => {
+                        vec![WHOLE[0]]
+                    }
                     (None, _) => return None,
                 }
             }
@@ -263,18 +270,19 @@ impl Rules {
         if there.is_some_and(|there| there.same_as(node)) || (is_single && !is_empty(there)) {
             return None;
         }
-        let has_content = |node: &Node<'_>| node.as_map().is_some_and(|map| map.iter().any(|it| it.key != "metadata"));
-        let harm = match *right {
-            _ if WHOLE.contains(right) && !there.is_some_and(has_content) => Harm::Empties,
-            _ if CONTENT.contains(right) && is_empty(there) => Harm::Empties,
-            "namespace" if key == "namespace" && self.within == ["configuration"] => Harm::Reported,
-            _ => Harm::Loses,
+        let has_content =
+            |node: &Node<'_>| node.as_map().is_some_and(|map| map.iter().any(|entry| entry.key != "metadata"));
+        let impact = match *right {
+            _ if WHOLE.contains(right) && !there.is_some_and(has_content) => TypoImpact::Empties,
+            _ if CONTENT.contains(right) && is_empty(there) => TypoImpact::Empties,
+            "namespace" if key == "namespace" && self.within == ["configuration"] => TypoImpact::Reported,
+            _ => TypoImpact::Loses,
         };
         let advice = match parent == self.within {
             true => format!("did you mean `{right}`?"),
             false => format!("move it to `{}`", Path::root().keys(&place)),
         };
-        Some((advice, harm))
+        Some((advice, impact))
     }
 }
 
@@ -286,7 +294,7 @@ pub(super) fn of_design(design: &Map<'_>, source: Option<Text<'_>>) -> Vec<Typo>
     let absent = ["name", "version"].map(|key| design.get(key).is_none().then_some(key));
     let check = |Entry { key, node }: &Entry<'_>| {
         if let Some(advice) = of_false_space(key) {
-            return Some((advice, Harm::Empties));
+            return Some((advice, TypoImpact::Empties));
         }
         if READ.contains(&key.as_ref()) || is_empty(Some(node)) {
             return None;
@@ -294,21 +302,23 @@ pub(super) fn of_design(design: &Map<'_>, source: Option<Text<'_>>) -> Vec<Typo>
         let folded = fold(key);
         let is_component = |item: &Node<'_>| item.get(&["component", "kind"]).is_some();
         let are_components = node.as_list().is_some_and(|list| list.iter().any(is_component));
-        let (right, harm) = match &node.value {
+        let (right, impact) = match &node.value {
             Value::List(_) if is_without_components && (are_components || resembles(&folded, "components")) => {
-                ("components", Harm::Empties)
+                ("components", TypoImpact::Empties)
             }
-            Value::List(_) if are_components && resembles(&folded, "components") => ("components", Harm::Loses),
-            Value::Map(_) if is_without_components && resembles(&folded, "services") => ("services", Harm::Empties),
+            Value::List(_) if are_components && resembles(&folded, "components") => ("components", TypoImpact::Loses),
+            Value::Map(_) if is_without_components && resembles(&folded, "services") => {
+                ("services", TypoImpact::Empties)
+            }
             Value::List(_) | Value::Map(_) => return None,
-            _ if !has_id && matches!(folded.as_str(), "id" | "designid" | "patternid") => ("id", Harm::Loses),
-            _ => (absent.into_iter().flatten().find(|right| resembles(&folded, right))?, Harm::Loses),
+            _ if !has_id && matches!(folded.as_str(), "id" | "designid" | "patternid") => ("id", TypoImpact::Loses),
+            _ => (absent.into_iter().flatten().find(|right| resembles(&folded, right))?, TypoImpact::Loses),
         };
-        Some((format!("did you mean `{right}`?"), harm))
+        Some((format!("did you mean `{right}`?"), impact))
     };
     let found = design.iter().filter_map(|entry| {
-        let (advice, harm) = check(entry)?;
-        Some(typo(&[], entry, &advice, harm, source))
+        let (advice, impact) = check(entry)?;
+        Some(typo(&[], entry, &advice, impact, source))
     });
     found.take(MOST).collect()
 }
@@ -319,14 +329,21 @@ fn of_false_space(key: &str) -> Option<String> {
     key.chars().next().filter(|first| is_false_space(*first)).map(false_space)
 }
 
-fn typo(within: Keys, Entry { key, node }: &Entry<'_>, advice: &str, harm: Harm, source: Option<Text<'_>>) -> Typo {
+fn typo(
+    within: Keys,
+    Entry { key, node }: &Entry<'_>,
+    advice: &str,
+    impact: TypoImpact,
+    source: Option<Text<'_>>,
+) -> Typo {
     // The tree has the positions of values only. The key is shortly before its value, unless it was written with escapes.
     let end = node.at.offset();
     let before = source.and_then(|source| source.as_str().as_bytes().get(end.saturating_sub(key.len() + 500)..end));
-    let back = before.and_then(|before| before.windows(key.len().max(1)).rev().position(|it| it == key.as_bytes()));
+    let back =
+        before.and_then(|before| before.windows(key.len().max(1)).rev().position(|window| window == key.as_bytes()));
     let at = back.map_or(node.at, |back| At::new(end - back - key.len()));
     let message = Subcode::UnknownKey.message(format_args!("{}; {advice}", quoted(key)));
-    Typo { field: Path::root().keys(within).key(key), at, message, harm }
+    Typo { field: Path::root().keys(within).key(key), at, message, impact }
 }
 
 fn is_empty(node: Option<&Node<'_>>) -> bool {

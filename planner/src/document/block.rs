@@ -18,7 +18,8 @@ use crate::text::{At, Text, printable_except};
 pub(super) fn read<'t>(text: Text<'t>, limits: &Limits, budget: &Budget) -> Option<Node<'t>> {
     let text = text.as_str();
     let builder = Builder::new(limits, budget, text.len());
-    let mut reader = Reader { text, bytes: text.as_bytes(), pos: 0, builder, open: Vec::new(), due: None, root: None };
+    let mut reader =
+        BlockYamlReader { text, bytes: text.as_bytes(), pos: 0, builder, open: Vec::new(), due: None, root: None };
     reader.document().ok()?;
     reader.root.filter(|_| reader.builder.problems.is_empty())
 }
@@ -34,13 +35,13 @@ impl From<Box<Problem>> for Other {
 
 type Result<T> = std::result::Result<T, Other>;
 
-struct Reader<'t, 'l> {
+struct BlockYamlReader<'t, 'l> {
     text: &'t str,
     bytes: &'t [u8],
     pos: usize,
     builder: Builder<'t, 'l>,
     /// The maps and lists that are not yet complete, outermost first.
-    open: Vec<Open>,
+    open: Vec<OpenBlock>,
     /// Set while the last key or dash of the innermost one has no value: the position of the null if none follows.
     due: Option<At>,
     root: Option<Node<'t>>,
@@ -48,15 +49,15 @@ struct Reader<'t, 'l> {
 
 /// A block map or list, and the column of its keys or dashes.
 #[derive(Clone, Copy, PartialEq)]
-struct Open {
+struct OpenBlock {
     column: usize,
     map: bool,
 }
 
-impl<'t> Reader<'t, '_> {
+impl<'t> BlockYamlReader<'t, '_> {
     fn document(&mut self) -> Result<()> {
         while let Some(column) = self.next_line()? {
-            while let Some(&Open { column: innermost, map }) = self.open.last() {
+            while let Some(&OpenBlock { column: innermost, map }) = self.open.last() {
                 // A list may start in the column of its key, and ends at a line without a dash.
                 if column > innermost || (column == innermost && (map || self.at_dash())) {
                     break;
@@ -94,9 +95,9 @@ impl<'t> Reader<'t, '_> {
             if self.at_dash() {
                 self.pos += 1;
                 self.blanks();
-                let in_column_of_key = self.open.last() == Some(&Open { column, map: true });
+                let in_column_of_key = self.open.last() == Some(&OpenBlock { column, map: true });
                 // The other reader gives such a list the position after its first dash.
-                self.begin(if in_column_of_key { self.pos } else { start }, Open { column, map: false })?;
+                self.begin(if in_column_of_key { self.pos } else { start }, OpenBlock { column, map: false })?;
                 self.due = Some(At::new(self.pos));
                 if self.peek() == Some(b'#') {
                     return Err(Other);
@@ -122,7 +123,7 @@ impl<'t> Reader<'t, '_> {
             if plain && !matches!(scalar::plain(Cow::Borrowed(&text)), Ok(Value::String(_))) {
                 return Err(Other);
             }
-            self.begin(start, Open { column, map: true })?;
+            self.begin(start, OpenBlock { column, map: true })?;
             self.builder.key(text, At::new(start))?;
             self.due = Some(At::new(self.pos));
             self.pos += 1;
@@ -133,7 +134,7 @@ impl<'t> Reader<'t, '_> {
 
     /// Continues the innermost open map or list if it is the wanted one, or opens the wanted one if a value is due. The key or
     /// dash is at `start`.
-    fn begin(&mut self, start: usize, wanted: Open) -> Result<()> {
+    fn begin(&mut self, start: usize, wanted: OpenBlock) -> Result<()> {
         match self.open.last() {
             Some(&innermost) if innermost == wanted => return self.fill(),
             Some(innermost) => {

@@ -26,7 +26,7 @@ pub(super) fn is_comment(text: &str, at: At) -> bool {
 /// Reads one JSON document.
 pub(super) fn read<'t>(text: Text<'t>, limits: &Limits, budget: &Budget) -> (Option<Node<'t>>, Vec<Problem>) {
     let source = text.as_str();
-    let mut reader = Reader {
+    let mut reader = JsonReader {
         text: source,
         bytes: source.as_bytes(),
         // Some editors on Windows write a byte-order mark at the start.
@@ -44,14 +44,14 @@ pub(super) fn read<'t>(text: Text<'t>, limits: &Limits, budget: &Budget) -> (Opt
     }
 }
 
-struct Reader<'t, 'l> {
+struct JsonReader<'t, 'l> {
     text: &'t str,
     bytes: &'t [u8],
     pos: usize,
     builder: Builder<'t, 'l>,
 }
 
-impl<'t> Reader<'t, '_> {
+impl<'t> JsonReader<'t, '_> {
     fn document(&mut self) -> Result<Node<'t>> {
         loop {
             // A value is due here.

@@ -23,7 +23,7 @@ pub(crate) struct Stream<'t> {
     pub(crate) is_rendered: bool,
 }
 
-type Read<'t> = (Option<Node<'t>>, Vec<Problem>, Option<Doubt>);
+type ParsedDocument<'t> = (Option<Node<'t>>, Vec<Problem>, Option<Doubt>);
 
 /// Memory of a document and its first values. Readers draw from the budget only once in a thousand values.
 fn uncharged(values: usize) -> usize {
@@ -42,7 +42,7 @@ impl<'t> Stream<'t> {
     ) -> Result<(), Spent> {
         for (offset, part) in yaml_documents(&text[range.clone()]) {
             let start = range.start + offset;
-            let before = budget.mark();
+            let before = budget.checkpoint();
             let looks_like_json = Text::new(part).looks_like_json();
             let is_flow = looks_like_json && !starts_as_json(part);
             let read = match is_flow {
@@ -79,7 +79,7 @@ impl<'t> Stream<'t> {
     }
 
     /// Adds a document whose positions count from `start`.
-    fn add(&mut self, (node, problems, doubt): Read<'t>, start: usize, budget: &Budget) -> Result<(), Spent> {
+    fn add(&mut self, (node, problems, doubt): ParsedDocument<'t>, start: usize, budget: &Budget) -> Result<(), Spent> {
         let moved = |at: At| At::new(start + at.offset());
         for mut problem in problems {
             problem.at = moved(problem.at);
@@ -97,7 +97,7 @@ impl<'t> Stream<'t> {
     }
 }
 
-fn as_yaml<'t>(text: &'t str, dialect: Dialect, limits: &Limits, budget: &Budget) -> Read<'t> {
+fn as_yaml<'t>(text: &'t str, dialect: Dialect, limits: &Limits, budget: &Budget) -> ParsedDocument<'t> {
     let (node, problems) = yaml::read_as(Text::new(text), dialect, limits, budget);
     (node, problems, None)
 }

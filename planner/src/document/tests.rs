@@ -11,7 +11,10 @@ fn parse_within(text: &str, limits: &Limits) -> Result<String, Vec<String>> {
     let (node, problems) = read(Text::new(text), limits);
     match node {
         Some(node) if problems.is_empty() => Ok(to_json(&node)),
-        _ => Err(problems.iter().map(|it| format!("{:?} {} {}", it.kind, it.field, it.at.offset())).collect()),
+        _ => Err(problems
+            .iter()
+            .map(|problem| format!("{:?} {} {}", problem.kind, problem.field, problem.at.offset()))
+            .collect()),
     }
 }
 

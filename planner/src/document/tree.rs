@@ -54,13 +54,13 @@ impl fmt::Debug for Node<'_> {
 impl<'t> Node<'t> {
     /// Returns a copy that does not borrow from its text, with each position `moved`.
     pub(crate) fn owned(&self, moved: &dyn Fn(At) -> At) -> Node<'static> {
-        let entry = |it: &Entry<'_>| Entry { key: it.key.to_string().into(), node: it.node.owned(moved) };
+        let entry = |entry: &Entry<'_>| Entry { key: entry.key.to_string().into(), node: entry.node.owned(moved) };
         let value = match &self.value {
             Value::Null => Value::Null,
-            Value::Bool(it) => Value::Bool(*it),
-            Value::Number(it) => Value::Number(it.to_string().into()),
-            Value::String(it) => Value::String(it.to_string().into()),
-            Value::List(list) => Value::List(list.iter().map(|it| it.owned(moved)).collect()),
+            Value::Bool(boolean) => Value::Bool(*boolean),
+            Value::Number(number) => Value::Number(number.to_string().into()),
+            Value::String(text) => Value::String(text.to_string().into()),
+            Value::List(list) => Value::List(list.iter().map(|node| node.owned(moved)).collect()),
             Value::Map(map) => Value::Map(Map(map.iter().map(entry).collect())),
         };
         Node { at: moved(self.at), value }
@@ -71,9 +71,9 @@ impl<'t> Node<'t> {
         size_of::<Entry<'_>>()
             + match &self.value {
                 Value::Null | Value::Bool(_) => 0,
-                Value::Number(it) | Value::String(it) => it.len(),
+                Value::Number(text) | Value::String(text) => text.len(),
                 Value::List(list) => list.iter().map(Self::bytes).sum(),
-                Value::Map(map) => map.iter().map(|it| it.key.len() + it.node.bytes()).sum(),
+                Value::Map(map) => map.iter().map(|entry| entry.key.len() + entry.node.bytes()).sum(),
             }
     }
 

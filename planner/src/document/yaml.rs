@@ -40,7 +40,7 @@ pub(super) fn read_as<'t>(
     limits: &Limits,
     budget: &Budget,
 ) -> (Option<Node<'t>>, Vec<Problem>) {
-    let mut reader = Reader {
+    let mut reader = YamlReader {
         dialect,
         limits,
         budget,
@@ -75,19 +75,19 @@ pub(super) fn read_as<'t>(
     }
 }
 
-struct Reader<'t, 'l> {
+struct YamlReader<'t, 'l> {
     dialect: Dialect,
     limits: &'l Limits,
     budget: &'l Budget,
     builder: Builder<'t, 'l>,
     /// The open maps and lists, outermost first.
-    open: Vec<Open>,
+    open: Vec<OpenCollection>,
     anchors: HashMap<usize, Anchored<'t>>,
     aliased_values: usize,
     document: Option<Node<'t>>,
 }
 
-struct Open {
+struct OpenCollection {
     /// 0 for none.
     anchor: usize,
     /// Number of its merge keys `<<`.
@@ -114,7 +114,7 @@ const MERGE: &str = "<<";
 /// Start of the numbered keys that stand for further merge keys of a map, since a tree has each key once.
 const FURTHER_MERGE: &str = "<< <<";
 
-impl<'t> Reader<'t, '_> {
+impl<'t> YamlReader<'t, '_> {
     /// `keep` makes a part of `source` last as long as the tree.
     fn run<'s>(&mut self, source: &'s str, keep: fn(Cow<'s, str>) -> Cow<'t, str>) -> Result<()> {
         // The builder checks the depth itself and has the better message. The parser's limits are a safety net.
@@ -191,7 +191,8 @@ impl<'t> Reader<'t, '_> {
                 }
                 Event::SequenceEnd | Event::MappingEnd => {
                     let node = self.builder.close();
-                    let Open { anchor, merges, .. } = self.open.pop().expect("events of a parser are balanced");
+                    let OpenCollection { anchor, merges, .. } =
+                        self.open.pop().expect("events of a parser are balanced");
                     let node = if merges > 0 { self.merged(node)? } else { node };
                     self.finished(node, anchor)?;
                 }
@@ -211,7 +212,7 @@ impl<'t> Reader<'t, '_> {
         }
         self.builder.open(at, map)?;
         let flow = self.in_brackets() || matches!(source.as_bytes().get(at.offset()), Some(b'{' | b'['));
-        self.open.push(Open { anchor, merges: 0, flow });
+        self.open.push(OpenCollection { anchor, merges: 0, flow });
         Ok(())
     }
 
@@ -333,7 +334,8 @@ impl<'t> Reader<'t, '_> {
     fn merged(&self, node: Node<'t>) -> Result<Node<'t>> {
         let Value::Map(Map(written)) = node.value else { return Ok(node) };
         let is_merge = |entry: &Entry<'_>| entry.key == MERGE || entry.key.starts_with(FURTHER_MERGE);
-        let (merges, mut map): (Vec<_>, Vec<_>) = written.into_iter().enumerate().partition(|(_, it)| is_merge(it));
+        let (merges, mut map): (Vec<_>, Vec<_>) =
+            written.into_iter().enumerate().partition(|(_, entry)| is_merge(entry));
         let mut held: HashMap<Cow<'t, str>, usize> =
             map.iter().enumerate().map(|(index, (_, entry))| (entry.key.clone(), index)).collect();
         for (place, Entry { node: merge, .. }) in merges {

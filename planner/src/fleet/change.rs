@@ -5,8 +5,8 @@ use std::collections::{HashMap, HashSet};
 use switchyard_proto::v1;
 
 use super::image::{self, Reference};
-use super::merge::{Doubt, Mistake};
-use super::patch::{Object, Patch};
+use super::merge::{MergeWarning, PatchError};
+use super::patch::{Patch, PatchObject};
 use super::{MAX_PROBLEMS, problem};
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Node};
@@ -14,7 +14,7 @@ use crate::manifest;
 use crate::problem::{Problem, Problems, quoted};
 
 /// A patch or an image override.
-pub(super) struct Change {
+pub(super) struct OverrideChange {
     pub(super) what: What,
     /// Its path in its file, and its position.
     pub(super) field: String,
@@ -37,7 +37,7 @@ pub(crate) enum Fate {
 
 /// A change, and what it has met so far.
 struct Tried<'f> {
-    change: &'f Change,
+    change: &'f OverrideChange,
     has_hit: bool,
     /// What to do if it hits nothing.
     advice: Option<String>,
@@ -49,14 +49,14 @@ pub(crate) struct Changes<'f> {
     all: Vec<Tried<'f>>,
     /// Positions in `all`, by the name of their target; `None` for those that may hit any name.
     by_name: HashMap<Option<&'f str>, Vec<usize>>,
-    doubts: Vec<Problem>,
+    warnings: Vec<Problem>,
     reported: HashSet<(At, String)>,
 }
 
 impl<'f> Changes<'f> {
-    /// `doubts` are those about the files that have the changes.
-    pub(super) fn new(changes: impl Iterator<Item = &'f Change>, doubts: Vec<Problem>) -> Self {
-        let mut new = Self { doubts, ..Self::default() };
+    /// `warnings` are those about the files that have the changes.
+    pub(super) fn new(changes: impl Iterator<Item = &'f OverrideChange>, warnings: Vec<Problem>) -> Self {
+        let mut new = Self { warnings, ..Self::default() };
         for change in changes {
             let name = match &change.what {
                 What::Patch(patch) => patch.target.name.as_deref(),
@@ -75,7 +75,7 @@ impl<'f> Changes<'f> {
     /// Applies those that hit an object. One that is dropped gets them too, so that a change for all clusters still hits something.
     pub(crate) fn apply(
         &mut self,
-        mut object: Object<'_, '_>,
+        mut object: PatchObject<'_, '_>,
         problems: &mut Problems,
         budget: &Budget,
     ) -> Result<Fate, Spent> {
@@ -103,24 +103,30 @@ impl<'f> Changes<'f> {
         Ok(fate)
     }
 
-    fn report(&mut self, change: &Change, patch: &Patch, result: Result<Vec<Doubt>, Mistake>, problems: &mut Problems) {
-        let doubts = match result {
-            Ok(doubts) => doubts,
+    fn report(
+        &mut self,
+        change: &OverrideChange,
+        patch: &Patch,
+        result: Result<Vec<MergeWarning>, PatchError>,
+        problems: &mut Problems,
+    ) {
+        let warnings = match result {
+            Ok(warnings) => warnings,
             Err(mistake) => return self.once(change, mistake).into_iter().for_each(|problem| problems.push(problem)),
         };
-        for doubt in doubts.into_iter().take(MAX_PROBLEMS.saturating_sub(self.doubts.len())) {
-            let mistake = match doubt {
+        for warning in warnings.into_iter().take(MAX_PROBLEMS.saturating_sub(self.warnings.len())) {
+            let mistake = match warning {
                 // Only some of many objects may have the item.
-                Doubt::NothingDeleted(_) if patch.target.name.is_none() => continue,
-                Doubt::NothingDeleted(mistake) | Doubt::Container(mistake) => mistake,
+                MergeWarning::NothingDeleted(_) if patch.target.name.is_none() => continue,
+                MergeWarning::NothingDeleted(mistake) | MergeWarning::Container(mistake) => mistake,
             };
             let problem = self.once(change, mistake);
-            self.doubts.extend(problem);
+            self.warnings.extend(problem);
         }
     }
 
     /// Returns `None` if another object has shown the same mistake.
-    fn once(&mut self, change: &Change, Mistake { at, message }: Mistake) -> Option<Problem> {
+    fn once(&mut self, change: &OverrideChange, PatchError { at, message }: PatchError) -> Option<Problem> {
         if self.reported.insert((at, message.clone())) {
             Some(problem(change.path("merge"), at, message))
         } else {
@@ -132,7 +138,7 @@ impl<'f> Changes<'f> {
     pub(crate) fn finish(self, problems: &mut Problems) -> Vec<Problem> {
         // A file that cannot be read may have their objects.
         if !problems.is_empty() {
-            return self.doubts;
+            return self.warnings;
         }
         for Tried { change, advice, .. } in self.all.into_iter().filter(|tried| !tried.has_hit) {
             problems.push(match &change.what {
@@ -149,11 +155,11 @@ impl<'f> Changes<'f> {
                 }
             });
         }
-        self.doubts
+        self.warnings
     }
 }
 
-impl Change {
+impl OverrideChange {
     fn path(&self, key: &str) -> String {
         if self.field.is_empty() { key.to_owned() } else { format!("{}.{key}", self.field) }
     }
@@ -161,7 +167,7 @@ impl Change {
 
 impl Tried<'_> {
     /// Returns the number of images that it has replaced.
-    fn replace(&mut self, by: &v1::Image, object: &mut Object<'_, '_>) -> usize {
+    fn replace(&mut self, by: &v1::Image, object: &mut PatchObject<'_, '_>) -> usize {
         let mut count = 0;
         // Its containers are examples and defaults in a schema.
         if &*object.component.kind == "CustomResourceDefinition" {
@@ -181,7 +187,7 @@ impl Tried<'_> {
         count
     }
 
-    fn missed(&mut self, patch: &Patch, object: &Object<'_, '_>) {
+    fn missed(&mut self, patch: &Patch, object: &PatchObject<'_, '_>) {
         let target = &patch.target;
         if target.labels.is_some() {
             self.advice.get_or_insert_with(|| "compare its `labelSelector` with the labels of the objects".into());

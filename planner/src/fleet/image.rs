@@ -70,8 +70,8 @@ pub(super) fn replaced(image: &str, by: &v1::Image) -> Option<String> {
     // An old digest beside a new tag would still pull the old image.
     let keeps_version = by.new_tag.is_empty() && by.digest.is_empty();
     let version = if keeps_version { [old.tag, old.digest] } else { [&*by.new_tag, &*by.digest] };
-    for (mark, part) in [':', '@'].into_iter().zip(version).filter(|(_, part)| !part.is_empty()) {
-        text.push(mark);
+    for (separator, part) in [':', '@'].into_iter().zip(version).filter(|(_, part)| !part.is_empty()) {
+        text.push(separator);
         text.push_str(part);
     }
     Some(text)

@@ -18,21 +18,21 @@ const SET_ORDER: &str = "$setElementOrder/";
 const DELETE_VALUES: &str = "$deleteFromPrimitiveList/";
 
 /// What is wrong with a patch, and where. The message has no value of a field, which may be a secret.
-pub(super) struct Mistake {
+pub(super) struct PatchError {
     pub(super) at: At,
     pub(super) message: String,
 }
 
 /// What kubectl accepts, and is most likely not meant.
-pub(super) enum Doubt {
-    NothingDeleted(Mistake),
+pub(super) enum MergeWarning {
+    NothingDeleted(PatchError),
     /// A container is added where another one was to be changed.
-    Container(Mistake),
+    Container(PatchError),
 }
 
 /// Where a value lies in its object.
 #[derive(Clone, Copy)]
-struct Place<'p> {
+struct SchemaPosition<'p> {
     /// `None` in a custom resource, and for a field that the planner does not know.
     schema: Option<BuiltIn>,
     /// Its key, and that of the map that has it.
@@ -42,21 +42,21 @@ struct Place<'p> {
 
 #[derive(Default)]
 struct Merging {
-    doubts: Vec<Doubt>,
+    warnings: Vec<MergeWarning>,
 }
 
 pub(super) fn merge(
     object: &mut Map<'_>,
     patch: &Map<'static>,
     schema: Option<BuiltIn>,
-) -> Result<Vec<Doubt>, Mistake> {
+) -> Result<Vec<MergeWarning>, PatchError> {
     let mut merging = Merging::default();
-    merging.map(object, patch, Place { schema, name: "", parent: "" })?;
-    Ok(merging.doubts)
+    merging.map(object, patch, SchemaPosition { schema, name: "", parent: "" })?;
+    Ok(merging.warnings)
 }
 
-fn mistake<T>(at: At, message: impl Into<String>) -> Result<T, Mistake> {
-    Err(Mistake { at, message: message.into() })
+fn mistake<T>(at: At, message: impl Into<String>) -> Result<T, PatchError> {
+    Err(PatchError { at, message: message.into() })
 }
 
 fn is_directive(key: &str) -> bool {
@@ -67,11 +67,11 @@ fn deletes(patch: &Node<'_>) -> bool {
     patch.get(&[DIRECTIVE]).and_then(Node::as_str) == Some("delete")
 }
 
-fn items_of<'n>(Entry { key, node }: &'n Entry<'static>) -> Result<&'n [Node<'static>], Mistake> {
+fn items_of<'n>(Entry { key, node }: &'n Entry<'static>) -> Result<&'n [Node<'static>], PatchError> {
     node.as_list().map_or_else(|| mistake(node.at, format!("{} must be a list", quoted(key))), Ok)
 }
 
-impl<'p> Place<'p> {
+impl<'p> SchemaPosition<'p> {
     fn field(self, name: &'p str) -> Self {
         Self { schema: self.schema.and_then(|schema| schema.field(name)), name, parent: self.name }
     }
@@ -82,7 +82,7 @@ impl<'p> Place<'p> {
 }
 
 impl Merging {
-    fn map(&mut self, object: &mut Map<'_>, patch: &Map<'static>, place: Place<'_>) -> Result<(), Mistake> {
+    fn map(&mut self, object: &mut Map<'_>, patch: &Map<'static>, place: SchemaPosition<'_>) -> Result<(), PatchError> {
         match patch.get(DIRECTIVE).map(|directive| (directive.at, directive.as_str())) {
             Some((_, Some("delete"))) => {
                 object.0.clear();
@@ -135,8 +135,8 @@ impl Merging {
         value: &mut Node<'_>,
         patch: &Node<'static>,
         order: Option<&[Node<'static>]>,
-        place: Place<'_>,
-    ) -> Result<(), Mistake> {
+        place: SchemaPosition<'_>,
+    ) -> Result<(), PatchError> {
         let empty = match (&mut value.value, &patch.value) {
             (Value::Map(map), Value::Map(patch)) => return self.map(map, patch, place),
             (Value::List(list), Value::List(patch)) => return self.list(list, patch, order, place),
@@ -152,7 +152,7 @@ impl Merging {
     }
 }
 
-fn retain_keys(object: &mut Map<'_>, patch: &Map<'static>) -> Result<(), Mistake> {
+fn retain_keys(object: &mut Map<'_>, patch: &Map<'static>) -> Result<(), PatchError> {
     let Some(directive) = patch.iter().find(|entry| entry.key == RETAIN_KEYS) else { return Ok(()) };
     let kept: HashSet<_> = items_of(directive)?.iter().filter_map(Node::as_str).collect();
     let mut set = patch.iter().filter(|entry| !is_directive(&entry.key) && !entry.node.is_null());

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use switchyard_proto::hooks;
 
-use super::merge::{self, DIRECTIVE, Doubt, Mistake, RETAIN_KEYS};
+use super::merge::{self, DIRECTIVE, MergeWarning, PatchError, RETAIN_KEYS};
 use super::selector::Selector;
 use crate::design::{Component, manifests};
 use crate::document::{At, Map, Node, Value};
@@ -15,7 +15,7 @@ use crate::problem::quoted;
 const HEAD: [&[&str]; 4] = [&["apiVersion"], &["kind"], &["metadata", "name"], &["metadata", "namespace"]];
 
 pub(super) struct Patch {
-    pub(super) target: Target,
+    pub(super) target: PatchTarget,
     /// What it has of [`HEAD`].
     head: [Option<Node<'static>>; 4],
     /// The other fields; `None` if it drops the object.
@@ -24,7 +24,7 @@ pub(super) struct Patch {
 
 /// What an object must have to be hit; `None` for anything.
 #[derive(Default)]
-pub(super) struct Target {
+pub(super) struct PatchTarget {
     pub(super) kind: Option<String>,
     group: Option<String>,
     namespace: Option<String>,
@@ -34,13 +34,13 @@ pub(super) struct Target {
 }
 
 /// A component, with the name and the namespace that its object will have.
-pub(crate) struct Object<'o, 't> {
+pub(crate) struct PatchObject<'o, 't> {
     pub(crate) component: &'o mut Component<'t>,
     pub(crate) name: &'o str,
     pub(crate) namespace: &'o str,
 }
 
-impl Target {
+impl PatchTarget {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let parts: Vec<_> = text.split('/').collect();
         let (kind, namespace, name) = match parts[..] {
@@ -61,11 +61,11 @@ impl Target {
         Some(Self { kind: Some(kind?), group, namespace, name: Some(name?), labels: None })
     }
 
-    pub(super) fn is_of_kind(&self, object: &Object<'_, '_>) -> bool {
+    pub(super) fn is_of_kind(&self, object: &PatchObject<'_, '_>) -> bool {
         self.kind.as_ref().is_none_or(|kind| kind.eq_ignore_ascii_case(&object.component.kind))
     }
 
-    pub(super) fn hits(&self, object: &Object<'_, '_>) -> bool {
+    pub(super) fn hits(&self, object: &PatchObject<'_, '_>) -> bool {
         let label = |key: &str| object.component.configuration.get("metadata")?.get(&["labels", key])?.as_str();
         self.is_of_kind(object)
             && self.name.as_ref().is_none_or(|name| name == object.name)
@@ -88,7 +88,7 @@ impl Target {
     }
 }
 
-impl Object<'_, '_> {
+impl PatchObject<'_, '_> {
     fn is_namespaced(&self) -> bool {
         !manifest::is_cluster_scoped(manifest::group(&self.component.api_version), &self.component.kind)
     }
@@ -102,7 +102,7 @@ impl Object<'_, '_> {
 }
 
 impl Patch {
-    pub(super) fn new(target: Target, mut merge: Map<'static>) -> Result<Self, Mistake> {
+    pub(super) fn new(target: PatchTarget, mut merge: Map<'static>) -> Result<Self, PatchError> {
         let drops = merge.get(DIRECTIVE).and_then(Node::as_str) == Some("delete");
         if drops {
             merge.remove(DIRECTIVE);
@@ -123,7 +123,7 @@ impl Patch {
     }
 
     /// Applies it to an object that it hits.
-    pub(super) fn apply(&self, object: &mut Object<'_, '_>) -> Result<Vec<Doubt>, Mistake> {
+    pub(super) fn apply(&self, object: &mut PatchObject<'_, '_>) -> Result<Vec<MergeWarning>, PatchError> {
         let Component { api_version, kind, configuration, .. } = &mut *object.component;
         let own = [&**api_version, &**kind, object.name, object.namespace];
         for ((keys, repeated), own) in HEAD.iter().zip(&self.head).zip(own) {
@@ -152,9 +152,9 @@ fn remove_other_form(object: &mut Map<'_>, patch: &Map<'_>, [one, other]: [&str;
     }
 }
 
-fn cannot_replace(key: &str, at: At) -> Mistake {
+fn cannot_replace(key: &str, at: At) -> PatchError {
     let why = "which says what the object is or when it is applied; leave it out";
-    Mistake { at, message: format!("a patch cannot replace {}, {why}", quoted(key)) }
+    PatchError { at, message: format!("a patch cannot replace {}, {why}", quoted(key)) }
 }
 
 /// Returns what would change the annotations for hooks and dependencies, which are settled before any patch, or would take away all

@@ -13,7 +13,7 @@ use switchyard_proto::LONGEST_SOAK;
 
 use self::selectors::{Labels, NEEDS_QUOTES, labels_of};
 use super::selector::is_word;
-use super::{Entry, Fleet, Invalid, MAX_PROBLEMS, Override, Pattern, problem};
+use super::{ClusterEntry, Fleet, Invalid, MAX_PROBLEMS, Override, Pattern, problem};
 use crate::budget::Budget;
 use crate::document::{self, At, Limits, Node, Path, Stream, Value};
 use crate::encoding;
@@ -29,9 +29,9 @@ const MAX_NAME: usize = 253;
 const MAX_TEXT: usize = 1_024;
 
 /// A value and its path.
-type Field<'n> = (&'n Node<'static>, Path);
+type FleetField<'n> = (&'n Node<'static>, Path);
 
-struct Reader<'b> {
+struct FleetReader<'b> {
     fleet: Fleet,
     problems: Vec<Problem>,
     budget: &'b Budget,
@@ -40,7 +40,7 @@ struct Reader<'b> {
 impl Fleet {
     /// Reads a file. Without a `name`, problems have no lines. If the budget is spent, the result is meaningless.
     pub fn read(name: &str, content: &[u8], budget: &Budget) -> Result<Self, Invalid> {
-        let mut reader = Reader::new(name, content, At::FLEET, budget);
+        let mut reader = FleetReader::new(name, content, At::FLEET, budget);
         let documents = reader.documents_of_file();
         if let Some(root) = reader.only_document(documents, At::FLEET, 0) {
             reader.root(&root);
@@ -49,7 +49,7 @@ impl Fleet {
     }
 }
 
-impl<'b> Reader<'b> {
+impl<'b> FleetReader<'b> {
     /// Decodes a file, whose positions begin at `start`.
     fn new(name: &str, content: &[u8], start: At, budget: &'b Budget) -> Self {
         let text = match content.len() {
@@ -67,7 +67,7 @@ impl<'b> Reader<'b> {
             stages: Vec::new(),
             on_failure: switchyard_proto::v1::OnStageFailure::Pause,
             prometheus: None,
-            doubts: Vec::new(),
+            warnings: Vec::new(),
         };
         let problems = text.err().map(|why| problem("", start, why)).into_iter().collect();
         Self { fleet, problems, budget }
@@ -137,13 +137,13 @@ impl<'b> Reader<'b> {
         // An invalid address is a problem of its own, and no reason to say that the checks have none.
         self.fleet.prometheus = prometheus.map(|field| self.prometheus(&field).unwrap_or_default());
         // Also if it is null, as in a file that was cut short.
-        let stages = root.0.as_map()?.get("stages").map(|it| (it, Path::root().key("stages")));
+        let stages = root.0.as_map()?.get("stages").map(|node| (node, Path::root().key("stages")));
         self.stages(stages, on_failure, labels.as_ref())
     }
 
-    fn cluster(&mut self, cluster: &Field<'_>) -> Option<()> {
+    fn cluster(&mut self, cluster: &FleetField<'_>) -> Option<()> {
         let [name, labels] = self.fields(cluster, ["name", "labels"])?;
-        let labels = labels.and_then(|it| self.labels(&it)).unwrap_or_default();
+        let labels = labels.and_then(|field| self.labels(&field)).unwrap_or_default();
         let field = name.or_else(|| {
             self.refuse(cluster, "a cluster needs a `name`: that of a context, or a pattern such as \"prod-*\"")
         })?;
@@ -161,7 +161,7 @@ impl<'b> Reader<'b> {
             return self.refuse(&field, format!("there are more than {MAX_PATTERNS} patterns"));
         }
         self.fleet.by_name.insert(name.into(), position);
-        self.fleet.entries.push(Entry {
+        self.fleet.entries.push(ClusterEntry {
             name: name.into(),
             at: field.0.at,
             labels,
@@ -171,18 +171,18 @@ impl<'b> Reader<'b> {
         Some(())
     }
 
-    fn labels(&mut self, labels: &Field<'_>) -> Option<HashMap<String, String>> {
-        let all = labels.0.as_map().or_else(|| self.wrong(labels, "a map"))?.iter().filter_map(|it| {
-            let field = (&it.node, labels.1.clone().key(&it.key));
-            let value = it.node.as_str().or_else(|| self.wrong(&field, "a string; put it in quotes"))?;
-            let label = (is_word(&it.key) && is_word(value)).then(|| (it.key.to_string(), value.to_owned()));
+    fn labels(&mut self, labels: &FleetField<'_>) -> Option<HashMap<String, String>> {
+        let all = labels.0.as_map().or_else(|| self.wrong(labels, "a map"))?.iter().filter_map(|entry| {
+            let field = (&entry.node, labels.1.clone().key(&entry.key));
+            let value = entry.node.as_str().or_else(|| self.wrong(&field, "a string; put it in quotes"))?;
+            let label = (is_word(&entry.key) && is_word(value)).then(|| (entry.key.to_string(), value.to_owned()));
             label.or_else(|| self.refuse(&field, "a label can only have letters, digits and `-_./`"))
         });
         Some(all.collect())
     }
 
     /// `labels` is `None` if they are not known.
-    fn an_override(&mut self, whole: &Field<'_>, labels: Option<&Labels>) -> Option<()> {
+    fn an_override(&mut self, whole: &FleetField<'_>, labels: Option<&Labels>) -> Option<()> {
         let [select, patches, images, values] = self.fields(whole, ["select", "patches", "images", "values"])?;
         let mut changes: Vec<_> =
             self.items(patches, usize::MAX).iter().filter_map(|patch| self.patch(patch)).collect();
@@ -190,7 +190,7 @@ impl<'b> Reader<'b> {
         let values: Vec<_> = self
             .items(values, usize::MAX)
             .iter()
-            .filter_map(|it| Some((self.text(it, MAX_TEXT)?.to_owned(), it.0.at)))
+            .filter_map(|field| Some((self.text(field, MAX_TEXT)?.to_owned(), field.0.at)))
             .collect();
         let position =
             if changes.is_empty() && values.is_empty() { None } else { Some(self.fleet.overrides.len() as u16) };
@@ -206,7 +206,11 @@ impl<'b> Reader<'b> {
     }
 
     /// Returns the values of a map that may have only these keys.
-    fn fields<'n, const N: usize>(&mut self, field: &Field<'n>, keys: [&str; N]) -> Option<[Option<Field<'n>>; N]> {
+    fn fields<'n, const N: usize>(
+        &mut self,
+        field: &FleetField<'n>,
+        keys: [&str; N],
+    ) -> Option<[Option<FleetField<'n>>; N]> {
         let known = keys.map(|name| format!("`{name}`")).join(", ");
         let map = field.0.as_map().or_else(|| self.wrong(field, &format!("a map with {known}")))?;
         let mut values: [Option<&Node<'static>>; N] = [None; N];
@@ -239,7 +243,7 @@ impl<'b> Reader<'b> {
     }
 
     /// A template with an unset variable must not remove a soak or a bound, or let the canary select every cluster.
-    fn refuse_empty_values(&mut self, (node, path): &Field<'_>, keys: &[&str]) {
+    fn refuse_empty_values(&mut self, (node, path): &FleetField<'_>, keys: &[&str]) {
         for member in node.as_map().into_iter().flat_map(|map| map.iter()) {
             if member.node.is_null() && keys.iter().any(|key| is_spelling_of(key, &member.key)) {
                 let why = format!("`{}` has no value; give it one, or remove it", member.key);
@@ -249,7 +253,7 @@ impl<'b> Reader<'b> {
     }
 
     /// `what` has the name: a stage or a check.
-    fn name(&mut self, field: &Field<'_>, what: &str, is_taken: impl Fn(&str) -> bool) -> Option<String> {
+    fn name(&mut self, field: &FleetField<'_>, what: &str, is_taken: impl Fn(&str) -> bool) -> Option<String> {
         let name = self.text(field, 63)?;
         if !is_word(name) {
             return self.refuse(field, format!("the name of a {what} can only have letters, digits and `-_./`"));
@@ -260,7 +264,7 @@ impl<'b> Reader<'b> {
         Some(name.to_owned())
     }
 
-    fn duration(&mut self, field: &Field<'_>, key: &str) -> Option<Duration> {
+    fn duration(&mut self, field: &FleetField<'_>, key: &str) -> Option<Duration> {
         let duration = humantime::parse_duration(&scalar(field)).ok().filter(|duration| *duration <= LONGEST_SOAK);
         duration.or_else(|| {
             let why = format!("`{key}` must be a duration with its unit, such as 90s, 10m or 2h, of at most 30 days");
@@ -268,7 +272,7 @@ impl<'b> Reader<'b> {
         })
     }
 
-    fn items<'n>(&mut self, field: Option<Field<'n>>, most: usize) -> Vec<Field<'n>> {
+    fn items<'n>(&mut self, field: Option<FleetField<'n>>, most: usize) -> Vec<FleetField<'n>> {
         let Some(field) = field else { return Vec::new() };
         let list = match field.0.as_list() {
             Some(list) if list.len() > most => {
@@ -279,14 +283,14 @@ impl<'b> Reader<'b> {
         list.into_iter().flatten().enumerate().map(|(ix, node)| (node, field.1.clone().index(ix))).collect()
     }
 
-    fn text<'n>(&mut self, field: &Field<'n>, most: usize) -> Option<&'n str> {
+    fn text<'n>(&mut self, field: &FleetField<'n>, most: usize) -> Option<&'n str> {
         let text = field.0.as_str().or_else(|| self.wrong(field, "a string"))?;
         Some(text)
-            .filter(|it| (1..=most).contains(&it.len()))
+            .filter(|text| (1..=most).contains(&text.len()))
             .or_else(|| self.refuse(field, format!("`{}` must have 1 to {most} bytes", field.1)))
     }
 
-    fn wrong<T>(&mut self, field: &Field<'_>, wanted: &str) -> Option<T> {
+    fn wrong<T>(&mut self, field: &FleetField<'_>, wanted: &str) -> Option<T> {
         let what = match field.1.to_string().as_str() {
             "" if field.0.at >= At::PATCHES => "the patch".into(),
             "" => "the fleet".into(),
@@ -295,7 +299,7 @@ impl<'b> Reader<'b> {
         self.refuse(field, format!("{what} is {}; it must be {wanted}", field.0.value.type_name()))
     }
 
-    fn refuse<T>(&mut self, (node, path): &Field<'_>, why: impl Into<String>) -> Option<T> {
+    fn refuse<T>(&mut self, (node, path): &FleetField<'_>, why: impl Into<String>) -> Option<T> {
         if self.problems.len() < MAX_PROBLEMS {
             self.problems.push(problem(path.clone(), node.at, why));
         }
@@ -310,7 +314,7 @@ fn is_spelling_of(key: &str, written: &str) -> bool {
 }
 
 /// Returns a string or a number as text, and nothing for other values.
-fn scalar((node, _): &Field<'_>) -> String {
+fn scalar((node, _): &FleetField<'_>) -> String {
     match &node.value {
         Value::Number(number) => number.to_string(),
         _ => node.as_str().unwrap_or_default().to_owned(),

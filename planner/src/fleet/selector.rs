@@ -50,7 +50,7 @@ impl<'a> Selector<'a> {
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &'a str> {
-        self.0.iter().map(|it| it.key)
+        self.0.iter().map(|requirement| requirement.key)
     }
 }
 
@@ -58,7 +58,8 @@ impl<'a> Requirement<'a> {
     fn parse(text: &'a str) -> Option<Self> {
         let (key, rest) = text.split_at(text.find(|c| !is_of_word(c)).unwrap_or(text.len()));
         let rest = rest.trim_start();
-        let operator = ["!=", "==", "=", "!", "in", "notin", ""].into_iter().find(|it| rest.starts_with(it))?;
+        let operator =
+            ["!=", "==", "=", "!", "in", "notin", ""].into_iter().find(|operator| rest.starts_with(operator))?;
         let operand = rest[operator.len()..].trim_start();
         let (key, values) = match operator {
             "" if operand.is_empty() => (key, None),
@@ -69,7 +70,7 @@ impl<'a> Requirement<'a> {
             }
             _ => return None,
         };
-        let is_valid = !key.is_empty() && values.iter().flatten().chain([&key]).all(|it| is_word(it));
+        let is_valid = !key.is_empty() && values.iter().flatten().chain([&key]).all(|word| is_word(word));
         is_valid.then_some(Self { key, values, is_negated: matches!(operator, "!" | "!=" | "notin") })
     }
 }

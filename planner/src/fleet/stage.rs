@@ -12,10 +12,10 @@ pub(super) struct Stage {
     pub(super) settings: v1::PlannedStage,
     pub(super) at_once: Amount,
     pub(super) max_failures: Amount,
-    pub(super) checks: Vec<Check>,
+    pub(super) checks: Vec<StageCheck>,
 }
 
-pub(super) struct Check {
+pub(super) struct StageCheck {
     pub(super) settings: v1::PlannedCheck,
     pub(super) after: Duration,
     /// Keys of the labels that its query names.
@@ -32,7 +32,7 @@ pub(super) enum Amount {
 impl Amount {
     pub(super) fn parse(text: &str) -> Option<Self> {
         match text.strip_suffix('%') {
-            Some(percent) => percent.parse().ok().filter(|it| *it <= 100).map(Self::Percent),
+            Some(percent) => percent.parse().ok().filter(|percent| *percent <= 100).map(Self::Percent),
             None => text.parse().ok().map(Self::Number),
         }
     }

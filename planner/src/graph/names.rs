@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 /// The components with a name. It is nearly always one, which then needs no list.
 #[derive(Debug)]
-enum Carrier {
+enum NamedComponents {
     Drawing,
     One(u32),
     Several(Vec<u32>),
@@ -26,8 +26,8 @@ pub enum Resolution<'n> {
 /// The names of a design's components.
 #[derive(Debug, Default)]
 pub struct Names<'n> {
-    keys: HashMap<&'n str, Carrier>,
-    names: HashMap<&'n str, Carrier>,
+    keys: HashMap<&'n str, NamedComponents>,
+    names: HashMap<&'n str, NamedComponents>,
     in_order: Vec<&'n str>,
 }
 
@@ -48,19 +48,19 @@ impl<'n> Names<'n> {
     /// Adds a component: its name, its key in a legacy file, which takes precedence there, and its number. Drawings have no
     /// number.
     pub fn add(&mut self, name: &'n str, key: Option<&'n str>, semantic: Option<u32>) {
-        let mut put = |map: &mut HashMap<&'n str, Carrier>, name: &'n str| {
+        let mut put = |map: &mut HashMap<&'n str, NamedComponents>, name: &'n str| {
             if name.is_empty() {
                 return;
             }
-            let carrier = map.entry(name).or_insert_with(|| {
+            let named = map.entry(name).or_insert_with(|| {
                 self.in_order.push(name);
-                Carrier::Drawing
+                NamedComponents::Drawing
             });
             let Some(component) = semantic else { return };
-            match carrier {
-                Carrier::Drawing => *carrier = Carrier::One(component),
-                Carrier::One(first) => *carrier = Carrier::Several(vec![*first, component]),
-                Carrier::Several(several) => several.push(component),
+            match named {
+                NamedComponents::Drawing => *named = NamedComponents::One(component),
+                NamedComponents::One(first) => *named = NamedComponents::Several(vec![*first, component]),
+                NamedComponents::Several(several) => several.push(component),
             }
         };
         if let Some(key) = key {
@@ -73,9 +73,9 @@ impl<'n> Names<'n> {
     pub fn resolve(&self, name: &str) -> Resolution<'_> {
         match self.keys.get(name).or_else(|| self.names.get(name)) {
             None => Resolution::Unknown,
-            Some(Carrier::Drawing) => Resolution::Satisfied,
-            Some(Carrier::One(component)) => Resolution::Edge(*component),
-            Some(Carrier::Several(several)) => Resolution::Ambiguous(several),
+            Some(NamedComponents::Drawing) => Resolution::Satisfied,
+            Some(NamedComponents::One(component)) => Resolution::Edge(*component),
+            Some(NamedComponents::Several(several)) => Resolution::Ambiguous(several),
         }
     }
 

@@ -33,7 +33,7 @@ pub(crate) fn wrong(configuration: &Map<'_>) -> Vec<(&'static str, At, String)> 
             (APPLY, Some(value)) => other_than(value, "create-only")?,
             (ON_IMMUTABLE, Some(value)) => other_than(value, "recreate")?,
             (_, Some(list)) => {
-                list.split([',', '\n']).map(str::trim).filter(|it| !it.is_empty()).find_map(no_pointer)?
+                list.split([',', '\n']).map(str::trim).filter(|pointer| !pointer.is_empty()).find_map(no_pointer)?
             }
         };
         Some((key, node.at, why))

@@ -112,8 +112,10 @@ pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str
         cleaned.suspect(owners.at, || Path::root().keys(&["metadata", "ownerReferences"]), || message.into());
     }
     object.remove("status");
-    for (within, mark) in [("labels", DESIGN_ID), ("annotations", DESIGN_VERSION), ("annotations", COMPONENT_ID)] {
-        exported::remove(object, &["metadata", within], mark);
+    for (within, ownership_key) in
+        [("labels", DESIGN_ID), ("annotations", DESIGN_VERSION), ("annotations", COMPONENT_ID)]
+    {
+        exported::remove(object, &["metadata", within], ownership_key);
     }
     if let Some(Value::Map(metadata)) = object.get_mut("metadata").map(|node| &mut node.value) {
         metadata_fields(metadata, &mut cleaned);
@@ -259,7 +261,7 @@ mod tests {
         let (json, cleaned) =
             cleaned("v1", "Pod", r#"{"apiVersion":"v1","kind":"Node","namespace":"a","metadata":{"namespace":"b"}}"#);
         assert_eq!(json, r#"{"metadata":{"namespace":"b"}}"#);
-        let fields: Vec<_> = cleaned.suspicious.iter().map(|it| it.path.to_string()).collect();
+        let fields: Vec<_> = cleaned.suspicious.iter().map(|suspicion| suspicion.path.to_string()).collect();
         assert_eq!(fields, ["kind", "namespace"]);
     }
 
@@ -276,8 +278,13 @@ mod tests {
         let (json, cleaned) =
             cleaned("v1", "Secret", r#"{"metadata":{"labels":{"v":1.10}},"data":{"port":5432},"stringData":{"n":17}}"#);
         assert!(json.contains("1.10") && json.contains("5432") && json.contains("17"));
-        let fields: Vec<_> = cleaned.suspicious.iter().map(|it| it.path.to_string()).collect();
+        let fields: Vec<_> = cleaned.suspicious.iter().map(|suspicion| suspicion.path.to_string()).collect();
         assert_eq!(fields, ["metadata.labels.v", "data.port", "stringData.n"]);
-        assert!(cleaned.suspicious.iter().all(|it| !it.message.contains("5432") && !it.message.contains("17")));
+        assert!(
+            cleaned
+                .suspicious
+                .iter()
+                .all(|suspicion| !suspicion.message.contains("5432") && !suspicion.message.contains("17"))
+        );
     }
 }

@@ -157,8 +157,8 @@ mod tests {
             chosen("my.service", "other", rule("serving.knative.dev", "Service", None)).as_deref(),
             Some("my.service")
         );
-        let definition = rule("apiextensions.k8s.io", "CustomResourceDefinition", Some("widgets"));
-        assert_eq!(chosen("widget", "widgets.ex.io", definition).as_deref(), Some("widgets.ex.io"));
+        let crd = rule("apiextensions.k8s.io", "CustomResourceDefinition", Some("widgets"));
+        assert_eq!(chosen("widget", "widgets.ex.io", crd).as_deref(), Some("widgets.ex.io"));
         let service = rule("apiregistration.k8s.io", "APIService", Some("v1"));
         assert_eq!(chosen("metrics", "v1.ex.io", service).as_deref(), Some("v1.ex.io"));
         assert_eq!(chosen("my.db", "db", rule("apps", "StatefulSet", None)).as_deref(), Some("db"));

@@ -10,7 +10,7 @@ use crate::document::{At, Map, Node, Path, Value};
 /// Maximum number of findings that are listed for one object. All are corrected.
 const MOST: usize = 100;
 
-pub(crate) struct Finding {
+pub(crate) struct RepairFinding {
     pub(crate) path: Path,
     pub(crate) at: At,
     pub(crate) message: String,
@@ -19,7 +19,7 @@ pub(crate) struct Finding {
 }
 
 /// Corrects an object of one of Kubernetes' own kinds, and returns what it has found.
-pub(crate) fn repair(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<Finding> {
+pub(crate) fn repair(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<RepairFinding> {
     let pod: &[&str] = match (api_version, kind) {
         ("v1", "Pod") => &["spec"],
         ("v1", "ReplicationController") | ("batch/v1", "Job") => &["spec", "template", "spec"],
@@ -48,12 +48,12 @@ fn map_of<'n, 't>(node: &'n mut Node<'t>) -> Option<&'n mut Map<'t>> {
     if let Value::Map(map) = &mut node.value { Some(map) } else { None }
 }
 
-struct Findings(Vec<Finding>);
+struct Findings(Vec<RepairFinding>);
 
 impl Findings {
     fn add(&mut self, path: Path, at: At, what: &str, conflicts_with: Option<At>) {
         if self.0.len() < MOST || (conflicts_with.is_some() && self.0.len() < 2 * MOST) {
-            self.0.push(Finding { message: format!("`{path}` {what}"), path, at, conflicts_with });
+            self.0.push(RepairFinding { message: format!("`{path}` {what}"), path, at, conflicts_with });
         }
     }
 
@@ -67,8 +67,11 @@ impl Findings {
         self.repeats(container, "env", &["name"], here);
         self.repeats(container, "ports", &["containerPort", "protocol"], here);
         for field in ["limits", "requests"] {
-            let amounts = container.get_mut("resources").and_then(map_of).and_then(|it| map_of(it.get_mut(field)?));
-            for entry in amounts.into_iter().flat_map(|it| it.0.extract_if(.., |entry| entry.node.is_null())) {
+            let amounts =
+                container.get_mut("resources").and_then(map_of).and_then(|resources| map_of(resources.get_mut(field)?));
+            for entry in
+                amounts.into_iter().flat_map(|quantities| quantities.0.extract_if(.., |entry| entry.node.is_null()))
+            {
                 let what = "is null and was left out; the API server would read it as 0";
                 self.add(here().keys(&["resources", field, &entry.key]), entry.node.at, what, None);
             }
@@ -89,8 +92,8 @@ impl Findings {
             let Some(earlier) = last.insert((key, part(1).unwrap_or("TCP")), index) else { continue };
             let path = here().key(list).index(index);
             let name = keys[0];
-            let uses_it = |it: &Node<'_>| {
-                it.get(&["value"]).and_then(Node::as_str).is_some_and(|text| text.contains(&format!("$({key})")))
+            let uses_it = |variable: &Node<'_>| {
+                variable.get(&["value"]).and_then(Node::as_str).is_some_and(|text| text.contains(&format!("$({key})")))
             };
             let is_used = list == "env" && items[earlier + 1..=index].iter().take(1_000).any(uses_it);
             let is_equal = item.same_as(&items[earlier]);

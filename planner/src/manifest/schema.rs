@@ -52,7 +52,7 @@ impl BuiltIn {
 }
 
 /// Something that an API server refuses.
-pub(crate) struct Finding {
+pub(crate) struct SchemaFinding {
     /// Path in the object. `None` is its apiVersion.
     pub(crate) path: Option<Path>,
     pub(crate) at: At,
@@ -64,8 +64,8 @@ pub(crate) struct Finding {
 pub(crate) struct Schemas<'d, 't>(HashMap<(&'d str, &'d str), &'d [Node<'t>]>);
 
 impl<'d, 't> Schemas<'d, 't> {
-    pub(crate) fn add(&mut self, definition: &'d Map<'t>) {
-        let spec = |keys: &[&str]| definition.get("spec")?.get(keys);
+    pub(crate) fn add(&mut self, crd: &'d Map<'t>) {
+        let spec = |keys: &[&str]| crd.get("spec")?.get(keys);
         let text = |keys| spec(keys).and_then(Node::as_str);
         if let (Some(group), Some(kind), Some(versions)) =
             (text(&["group"]), text(&["names", "kind"]), spec(&["versions"]).and_then(Node::as_list))
@@ -75,14 +75,22 @@ impl<'d, 't> Schemas<'d, 't> {
     }
 
     /// Returns what is wrong with an object. Kinds without a known schema have no findings.
-    pub(crate) fn check(&self, object: &Map<'_>, api_version: &str, kind: &str) -> Vec<Finding> {
+    pub(crate) fn check(&self, object: &Map<'_>, api_version: &str, kind: &str) -> Vec<SchemaFinding> {
         let schema = match self.find(api_version, kind) {
             Ok(Some(schema)) => schema,
             Ok(None) => return Vec::new(),
-            Err(message) => return vec![Finding { path: None, at: At::START, message }],
+            Err(message) => return vec![SchemaFinding { path: None, at: At::START, message }],
         };
         let wrong = values::wrong(object, api_version, kind).into_iter();
-        let mut walk = Walk(wrong.map(|it| Finding { path: Some(it.path), at: it.at, message: it.message }).collect());
+        let mut walk = Walk(
+            wrong
+                .map(|violation| SchemaFinding {
+                    path: Some(violation.path),
+                    at: violation.at,
+                    message: violation.message,
+                })
+                .collect(),
+        );
         walk.fields(resolved(schema), (object, At::START), &Path::root, true);
         walk.0
     }
@@ -91,9 +99,10 @@ impl<'d, 't> Schemas<'d, 't> {
     fn find(&self, api_version: &str, kind: &str) -> Result<Option<&Node<'t>>, String> {
         let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
         if let Some(versions) = self.0.get(&(group, kind)) {
-            let served = versions.iter().filter(|it| is_set(it, "served"));
-            let names: Vec<_> = served.clone().filter_map(|it| text(it, "name")).map(quoted).take(10).collect();
-            let found = served.clone().find(|it| text(it, "name") == Some(version));
+            let served = versions.iter().filter(|crd_version| is_set(crd_version, "served"));
+            let names: Vec<_> =
+                served.clone().filter_map(|crd_version| text(crd_version, "name")).map(quoted).take(10).collect();
+            let found = served.clone().find(|crd_version| text(crd_version, "name") == Some(version));
             let unserved = || {
                 format!(
                     "the CRD of {} does not serve {}; it serves {}",
@@ -111,21 +120,26 @@ impl<'d, 't> Schemas<'d, 't> {
         let is_stable = |version: &str| !version.contains("alpha") && !version.contains("beta");
         let instead = || {
             kinds()
-                .filter(|it| it.1 == kind && is_stable(it.0))
-                .map(|it| it.0)
-                .max_by_key(|it| (super::group(it) == group, *it))
+                .filter(|versioned_kind| versioned_kind.1 == kind && is_stable(versioned_kind.0))
+                .map(|versioned_kind| versioned_kind.0)
+                .max_by_key(|successor| (super::group(successor) == group, *successor))
         };
         if let Some(release) = versions::removed_in(api_version, kind) {
-            let advice = instead().map_or("it has no successor".into(), |it| format!("use {it}"));
+            let advice = instead().map_or("it has no successor".into(), |successor| format!("use {successor}"));
             return Err(format!("{kind} in {api_version} was removed in Kubernetes {release}; {advice}"));
         }
         // Alpha and beta versions gain and lose kinds with each release.
-        if !is_stable(api_version) || kinds().all(|it| it.0 != api_version) {
+        if !is_stable(api_version) || kinds().all(|versioned_kind| versioned_kind.0 != api_version) {
             return Ok(None);
         }
-        let similar = || nearest(kind, kinds().filter(|it| it.0 == api_version).map(|it| it.1));
+        let similar = || {
+            nearest(
+                kind,
+                kinds().filter(|versioned_kind| versioned_kind.0 == api_version).map(|versioned_kind| versioned_kind.1),
+            )
+        };
         let advice = instead()
-            .map(|it| format!("; it is in {it}"))
+            .map(|other_version| format!("; it is in {other_version}"))
             .or_else(|| Some(format!("; did you mean `{}`?", similar()?)));
         Err(format!(
             "{api_version} has no kind {} up to Kubernetes {NEWEST}{}",
@@ -136,21 +150,21 @@ impl<'d, 't> Schemas<'d, 't> {
 }
 
 /// The path of the current value, which is built only for a finding.
-type Here<'a> = &'a dyn Fn() -> Path;
+type LazyPath<'a> = &'a dyn Fn() -> Path;
 
-struct Walk(Vec<Finding>);
+struct Walk(Vec<SchemaFinding>);
 
 impl Walk {
-    fn add(&mut self, here: Here<'_>, at: At, message: impl FnOnce(&Path) -> String) {
+    fn add(&mut self, here: LazyPath<'_>, at: At, message: impl FnOnce(&Path) -> String) {
         if self.0.len() < MOST {
             let path = Some(here());
             if self.0.iter().all(|known| known.path != path) {
-                self.0.push(Finding { message: message(path.as_ref().expect("it was just set")), path, at });
+                self.0.push(SchemaFinding { message: message(path.as_ref().expect("it was just set")), path, at });
             }
         }
     }
 
-    fn value(&mut self, schema: &Node<'_>, node: &Node<'_>, here: Here<'_>) {
+    fn value(&mut self, schema: &Node<'_>, node: &Node<'_>, here: LazyPath<'_>) {
         let schema = resolved(schema);
         if let Some(wanted) = other_type(schema, &node.value) {
             let is_unquoted = wanted == "a string" && matches!(node.value, Value::Bool(_) | Value::Number(_));
@@ -176,7 +190,7 @@ impl Walk {
                 self.add(here, node.at, |path| format!("`{path}` is not base64"));
             }
             Value::String(found)
-                if names(schema, "enum").next().is_some() && names(schema, "enum").all(|it| it != found) =>
+                if names(schema, "enum").next().is_some() && names(schema, "enum").all(|variant| variant != found) =>
             {
                 let allowed = || names(schema, "enum").take(20).map(quoted).collect::<Vec<_>>().join(", ");
                 self.add(here, node.at, |path| format!("`{path}` must be one of {}", allowed()));
@@ -186,8 +200,8 @@ impl Walk {
     }
 
     /// Checks a map. One that `is_object` has apiVersion, kind and metadata, whatever its schema says.
-    fn fields(&mut self, schema: &Node<'_>, (map, at): (&Map<'_>, At), here: Here<'_>, is_object: bool) {
-        let properties = schema.get(&["properties"]).and_then(Node::as_map).filter(|it| !it.is_empty());
+    fn fields(&mut self, schema: &Node<'_>, (map, at): (&Map<'_>, At), here: LazyPath<'_>, is_object: bool) {
+        let properties = schema.get(&["properties"]).and_then(Node::as_map).filter(|properties| !properties.is_empty());
         let others = schema.get(&["additionalProperties"]);
         // An API server may keep or drop the fields of a map that declares none.
         let known = properties.filter(|_| others.is_none() && !is_set(schema, "x-kubernetes-preserve-unknown-fields"));
@@ -197,14 +211,14 @@ impl Walk {
             let of_entry = match key {
                 "apiVersion" | "kind" if is_object => continue,
                 "metadata" if is_object => BUILT_IN.get("meta.v1.ObjectMeta"),
-                _ => properties.and_then(|it| it.get(key)).or(others),
+                _ => properties.and_then(|properties| properties.get(key)).or(others),
             };
             match (of_entry, known) {
                 (Some(schema), _) => self.value(schema, &entry.node, here),
                 (None, Some(known)) => self.add(here, entry.node.at, |_| {
-                    let similar = nearest(key, known.iter().map(|it| it.key.as_ref()));
-                    let advice = similar.map_or("the schema has no such field here".into(), |it| {
-                        format!("did you mean {}?", quoted(it))
+                    let similar = nearest(key, known.iter().map(|property| property.key.as_ref()));
+                    let advice = similar.map_or("the schema has no such field here".into(), |suggestion| {
+                        format!("did you mean {}?", quoted(suggestion))
                     });
                     Subcode::UnknownKey.message(format_args!("{}; {advice}", quoted(key)))
                 }),
@@ -223,7 +237,8 @@ impl Walk {
 
 /// Returns the type that the schema asks for, if the value has another. Null means that a field is absent.
 fn other_type(schema: &Node<'_>, value: &Value<'_>) -> Option<&'static str> {
-    let is_whole = matches!(value, Value::Number(text) if text.parse::<f64>().is_ok_and(|it| it.fract() == 0.0));
+    let is_whole =
+        matches!(value, Value::Number(text) if text.parse::<f64>().is_ok_and(|number| number.fract() == 0.0));
     let (wanted, fits) = match text(schema, "type") {
         _ if is_set(schema, "x-kubernetes-int-or-string") => {
             ("a whole number or a string", is_whole || matches!(value, Value::String(_)))
@@ -248,7 +263,7 @@ fn text<'n>(node: &'n Node<'_>, key: &str) -> Option<&'n str> {
 }
 
 fn is_set(node: &Node<'_>, key: &str) -> bool {
-    node.get(&[key]).is_some_and(|it| it.value == Value::Bool(true))
+    node.get(&[key]).is_some_and(|flag| flag.value == Value::Bool(true))
 }
 
 fn names<'n>(schema: &'n Node<'_>, key: &str) -> impl Iterator<Item = &'n str> {

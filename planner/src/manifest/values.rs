@@ -20,16 +20,16 @@ pub(super) struct Wrong {
 /// Returns the invalid values in an object of one of Kubernetes' own kinds.
 pub(super) fn wrong(configuration: &Map<'_>, api_version: &str, kind: &str) -> Vec<Wrong> {
     let mut finder = Finder::default();
-    let root = Here { up: None, step: Step::Root };
+    let root = ValueCursor { up: None, step: ValuePathSegment::Root };
     let Some(check) = check_for(api_version, kind) else { return Vec::new() };
     check(&mut finder, &root, configuration);
     finder.found
 }
 
-type Check = fn(&mut Finder, &Here<'_>, &Map<'_>);
+type ValueCheck = fn(&mut Finder, &ValueCursor<'_>, &Map<'_>);
 
 /// Returns the check for a kind. Most kinds have none.
-fn check_for(api_version: &str, kind: &str) -> Option<Check> {
+fn check_for(api_version: &str, kind: &str) -> Option<ValueCheck> {
     Some(match api_version {
         "v1" => match kind {
             "Pod" => |finder, here, object| finder.pod(here, object.get("spec"), &["spec"]),
@@ -76,31 +76,31 @@ fn check_for(api_version: &str, kind: &str) -> Option<Check> {
 
 /// Current place in the object. It becomes a path only when there is something to report.
 #[derive(Clone, Copy)]
-struct Here<'a> {
-    up: Option<&'a Here<'a>>,
-    step: Step<'a>,
+struct ValueCursor<'a> {
+    up: Option<&'a ValueCursor<'a>>,
+    step: ValuePathSegment<'a>,
 }
 
 #[derive(Clone, Copy)]
-enum Step<'a> {
+enum ValuePathSegment<'a> {
     Root,
     Keys(&'a [&'a str]),
     Key(&'a str),
     Index(usize),
 }
 
-impl<'a> Here<'a> {
-    fn step(&'a self, step: Step<'a>) -> Self {
+impl<'a> ValueCursor<'a> {
+    fn step(&'a self, step: ValuePathSegment<'a>) -> Self {
         Self { up: Some(self), step }
     }
 
     fn path(&self) -> Path {
-        let up = self.up.map(Here::path).unwrap_or_default();
+        let up = self.up.map(ValueCursor::path).unwrap_or_default();
         match self.step {
-            Step::Root => up,
-            Step::Keys(keys) => up.keys(keys),
-            Step::Key(key) => up.key(key),
-            Step::Index(index) => up.index(index),
+            ValuePathSegment::Root => up,
+            ValuePathSegment::Keys(keys) => up.keys(keys),
+            ValuePathSegment::Key(key) => up.key(key),
+            ValuePathSegment::Index(index) => up.index(index),
         }
     }
 }
@@ -118,7 +118,7 @@ struct Finder {
 }
 
 impl Finder {
-    fn wrong(&mut self, here: &Here<'_>, at: At, what: &str) {
+    fn wrong(&mut self, here: &ValueCursor<'_>, at: At, what: &str) {
         if self.found.len() < MOST {
             let path = here.path();
             self.found.push(Wrong { message: format!("`{path}` {what}"), path, at });
@@ -128,40 +128,40 @@ impl Finder {
     /// Checks the map under `keys`, if there is one.
     fn within<'t>(
         &mut self,
-        here: &Here<'_>,
+        here: &ValueCursor<'_>,
         map: &Map<'t>,
         keys: &[&str],
-        check: impl FnOnce(&mut Self, &Here<'_>, &Map<'t>),
+        check: impl FnOnce(&mut Self, &ValueCursor<'_>, &Map<'t>),
     ) {
         if let Some(inner) = at(map, keys).and_then(Node::as_map) {
-            check(self, &here.step(Step::Keys(keys)), inner);
+            check(self, &here.step(ValuePathSegment::Keys(keys)), inner);
         }
     }
 
     /// Checks each map in the list under `keys`, if there is one.
     fn each<'t>(
         &mut self,
-        here: &Here<'_>,
+        here: &ValueCursor<'_>,
         map: &Map<'t>,
         keys: &[&str],
-        mut check: impl FnMut(&mut Self, &Here<'_>, &Map<'t>),
+        mut check: impl FnMut(&mut Self, &ValueCursor<'_>, &Map<'t>),
     ) {
         let Some(list) = at(map, keys).and_then(Node::as_list) else { return };
-        let list_at = here.step(Step::Keys(keys));
+        let list_at = here.step(ValuePathSegment::Keys(keys));
         for (index, item) in list.iter().enumerate() {
             if let Some(item) = item.as_map() {
-                check(self, &list_at.step(Step::Index(index)), item);
+                check(self, &list_at.step(ValuePathSegment::Index(index)), item);
             }
         }
     }
 
     /// Checks an object with a pod template.
-    fn template(&mut self, here: &Here<'_>, object: &Map<'_>) {
+    fn template(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
         const KEYS: [&str; 3] = ["spec", "template", "spec"];
         self.pod(here, at(object, &KEYS), &KEYS);
     }
 
-    fn stateful_set(&mut self, here: &Here<'_>, object: &Map<'_>) {
+    fn stateful_set(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
         self.template(here, object);
         self.each(here, object, &["spec", "volumeClaimTemplates"], |finder, here, claim| {
             finder.resources(here, claim.get("spec"), &["spec"]);
@@ -169,32 +169,32 @@ impl Finder {
     }
 
     /// Checks a pod spec, which is under `keys`.
-    fn pod(&mut self, here: &Here<'_>, spec: Option<&Node<'_>>, keys: &[&str]) {
+    fn pod(&mut self, here: &ValueCursor<'_>, spec: Option<&Node<'_>>, keys: &[&str]) {
         let Some(Node { value: Value::Map(spec), .. }) = spec else { return };
-        let here = here.step(Step::Keys(keys));
+        let here = here.step(ValuePathSegment::Keys(keys));
         for entry in spec.iter() {
             if !matches!(entry.key.as_ref(), "containers" | "initContainers") {
                 continue;
             }
             let Some(containers) = entry.node.as_list() else { continue };
-            let list = here.step(Step::Key(&entry.key));
+            let list = here.step(ValuePathSegment::Key(&entry.key));
             for (index, container) in containers.iter().enumerate() {
                 if let Some(container) = container.as_map() {
-                    self.container(&list.step(Step::Index(index)), container);
+                    self.container(&list.step(ValuePathSegment::Index(index)), container);
                 }
             }
         }
     }
 
-    fn container(&mut self, here: &Here<'_>, container: &Map<'_>) {
+    fn container(&mut self, here: &ValueCursor<'_>, container: &Map<'_>) {
         for entry in container.iter() {
             match entry.key.as_ref() {
-                "resources" => self.amounts(&here.step(Step::Key("resources")), &entry.node),
+                "resources" => self.amounts(&here.step(ValuePathSegment::Key("resources")), &entry.node),
                 "ports" => {
-                    let list = here.step(Step::Key("ports"));
+                    let list = here.step(ValuePathSegment::Key("ports"));
                     for (index, port) in entry.node.as_list().unwrap_or_default().iter().enumerate() {
                         if let Some(port) = port.as_map() {
-                            self.container_port(&list.step(Step::Index(index)), port);
+                            self.container_port(&list.step(ValuePathSegment::Index(index)), port);
                         }
                     }
                 }
@@ -203,7 +203,7 @@ impl Finder {
         }
     }
 
-    fn container_port(&mut self, here: &Here<'_>, port: &Map<'_>) {
+    fn container_port(&mut self, here: &ValueCursor<'_>, port: &Map<'_>) {
         for entry in port.iter() {
             let node = &entry.node;
             let what = match entry.key.as_ref() {
@@ -214,12 +214,12 @@ impl Finder {
                 _ => None,
             };
             if let Some(what) = what {
-                self.wrong(&here.step(Step::Key(&entry.key)), node.at, what);
+                self.wrong(&here.step(ValuePathSegment::Key(&entry.key)), node.at, what);
             }
         }
     }
 
-    fn service(&mut self, here: &Here<'_>, object: &Map<'_>) {
+    fn service(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
         self.each(here, object, &["spec", "ports"], |finder, here, port| {
             for entry in port.iter() {
                 let node = &entry.node;
@@ -237,18 +237,18 @@ impl Finder {
                     _ => None,
                 };
                 if let Some(what) = what {
-                    finder.wrong(&here.step(Step::Key(&entry.key)), node.at, what);
+                    finder.wrong(&here.step(ValuePathSegment::Key(&entry.key)), node.at, what);
                 }
             }
         });
     }
 
-    fn ingress(&mut self, here: &Here<'_>, object: &Map<'_>) {
-        let backend = |finder: &mut Self, here: &Here<'_>, holder: &Map<'_>, keys: &[&str]| {
+    fn ingress(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
+        let backend = |finder: &mut Self, here: &ValueCursor<'_>, holder: &Map<'_>, keys: &[&str]| {
             if let Some(node) = at(holder, keys)
                 && let Some(what) = number_of_a_port(node, 1)
             {
-                finder.wrong(&here.step(Step::Keys(keys)), node.at, what);
+                finder.wrong(&here.step(ValuePathSegment::Keys(keys)), node.at, what);
             }
         };
         backend(self, here, object, &["spec", "defaultBackend", "service", "port", "number"]);
@@ -260,28 +260,28 @@ impl Finder {
     }
 
     /// Checks the `resources` of the value under `keys`.
-    fn resources(&mut self, here: &Here<'_>, holder: Option<&Node<'_>>, keys: &[&str]) {
+    fn resources(&mut self, here: &ValueCursor<'_>, holder: Option<&Node<'_>>, keys: &[&str]) {
         let Some(node) = holder.and_then(|holder| holder.get(&["resources"])) else { return };
-        let here = here.step(Step::Keys(keys));
-        self.amounts(&here.step(Step::Key("resources")), node);
+        let here = here.step(ValuePathSegment::Keys(keys));
+        self.amounts(&here.step(ValuePathSegment::Key("resources")), node);
     }
 
-    fn amounts(&mut self, here: &Here<'_>, resources: &Node<'_>) {
+    fn amounts(&mut self, here: &ValueCursor<'_>, resources: &Node<'_>) {
         for field in ["limits", "requests"] {
             if let Some(Value::Map(map)) = resources.get(&[field]).map(|node| &node.value) {
-                self.quantities(&here.step(Step::Key(field)), map);
+                self.quantities(&here.step(ValuePathSegment::Key(field)), map);
             }
         }
     }
 
     /// Checks a map whose values are quantities.
-    fn quantities(&mut self, here: &Here<'_>, map: &Map<'_>) {
+    fn quantities(&mut self, here: &ValueCursor<'_>, map: &Map<'_>) {
         for entry in map.iter() {
-            self.quantity(&here.step(Step::Key(&entry.key)), &entry.node);
+            self.quantity(&here.step(ValuePathSegment::Key(&entry.key)), &entry.node);
         }
     }
 
-    fn quantity(&mut self, here: &Here<'_>, node: &Node<'_>) {
+    fn quantity(&mut self, here: &ValueCursor<'_>, node: &Node<'_>) {
         let fits = match &node.value {
             Value::String(text) | Value::Number(text) => is_quantity(text),
             Value::Null => true,
@@ -292,7 +292,7 @@ impl Finder {
         }
     }
 
-    fn limit_range(&mut self, here: &Here<'_>, object: &Map<'_>) {
+    fn limit_range(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
         self.each(here, object, &["spec", "limits"], |finder, here, limit| {
             for field in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
                 finder.within(here, limit, &[field], |finder, here, map| finder.quantities(here, map));
@@ -300,13 +300,13 @@ impl Finder {
         });
     }
 
-    fn autoscaler(&mut self, here: &Here<'_>, object: &Map<'_>) {
+    fn autoscaler(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
         self.each(here, object, &["spec", "metrics"], |finder, here, metric| {
             for source in ["resource", "containerResource", "pods", "object", "external"] {
                 finder.within(here, metric, &[source, "target"], |finder, here, target| {
                     for field in ["value", "averageValue"] {
                         if let Some(node) = target.get(field) {
-                            finder.quantity(&here.step(Step::Key(field)), node);
+                            finder.quantity(&here.step(ValuePathSegment::Key(field)), node);
                         }
                     }
                 });
@@ -314,18 +314,22 @@ impl Finder {
         });
     }
 
-    fn webhooks(&mut self, here: &Here<'_>, object: &Map<'_>) {
+    fn webhooks(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
         self.each(here, object, &["webhooks"], |finder, here, webhook| {
             finder.bytes(here, webhook, &["clientConfig", "caBundle"]);
         });
     }
 
     /// Checks bytes, which JSON contains as base64.
-    fn bytes(&mut self, here: &Here<'_>, map: &Map<'_>, keys: &[&str]) {
+    fn bytes(&mut self, here: &ValueCursor<'_>, map: &Map<'_>, keys: &[&str]) {
         if let Some(node) = at(map, keys)
             && node.as_str().is_some_and(|text| !is_base64(text))
         {
-            self.wrong(&here.step(Step::Keys(keys)), node.at, "is not base64, so the API server will reject it");
+            self.wrong(
+                &here.step(ValuePathSegment::Keys(keys)),
+                node.at,
+                "is not base64, so the API server will reject it",
+            );
         }
     }
 }

@@ -10,11 +10,13 @@ use super::{BadAddress, Code, SetAside, Warning, Warnings, is_map_or_nothing};
 use switchyard_proto::hooks::SYNC_WAVE;
 
 use crate::budget::{Budget, Spent};
-use crate::design::{Component, Components, Harm, Location, Position, Renamed, Typo, manifests, same::is_same_object};
+use crate::design::{
+    Component, Components, Location, Position, Renamed, Typo, TypoImpact, manifests, same::is_same_object,
+};
 use crate::document::{At, Map, Node, Path, Value};
 use crate::fleet::Variant;
 use crate::fleet::change::{Changes, Fate};
-use crate::fleet::patch::Object;
+use crate::fleet::patch::PatchObject;
 use crate::manifest::{self, Chosen, Identity, Rule};
 use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
 use crate::registry::{Chart, Found, Layers, NearMisses, Protocol, Registrant, Wanted};
@@ -120,7 +122,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 }
             }
             let Component { model, model_version: version, kind, api_version, .. } = &component;
-            let (found, doubt) = match component.is_manifest() {
+            let (found, model_warning) = match component.is_manifest() {
                 true => (Found { model: None, registrant: Some(&DIRECT) }, None),
                 false => {
                     registries.choose(Wanted { model, version, kind, api_version: api_version.trim_start_matches('/') })
@@ -149,8 +151,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
             self.check_wave(&component, problems, warnings);
             twins.extend(twin.map(|problem| (self.semantic.len(), problem)));
             let chart = found.model.and_then(|model| model.chart.as_ref());
-            if let Some(doubt) = doubt {
-                told.of_entry(&component, found, doubt, warnings);
+            if let Some(model_warning) = model_warning {
+                told.of_entry(&component, found, model_warning, warnings);
             }
             if self.installs_charts && chart.is_none_or(|chart| chart.url.is_empty()) {
                 told.of_chart(&component, found, warnings);
@@ -162,7 +164,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 self.semantic.reserve_exact(components.left() + 1);
             }
             let displayed = !component.name.is_empty();
-            let mut check = Check {
+            let mut check = ComponentChecker {
                 component: &mut component,
                 near: &mut near,
                 problems: &mut *problems,
@@ -186,11 +188,11 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 left_out: Vec::new(),
             });
         }
-        for doubt in changes.finish(problems) {
+        for problem in changes.finish(problems) {
             if self.strict {
-                problems.push(doubt);
+                problems.push(problem);
             } else {
-                let Problem { at, field, message, .. } = doubt;
+                let Problem { at, field, message, .. } = problem;
                 warnings.add(|| Warning { at, ..Warning::of_design(&field, Code::ValueSuspicious, message) });
             }
         }
@@ -204,12 +206,12 @@ impl<'t, 'r> Drafts<'t, 'r> {
 
     /// Reports the typos of a component, or of the design.
     fn report(&self, typos: Vec<Typo>, of: Option<&Component<'_>>, problems: &mut Problems, warnings: &mut Warnings) {
-        for Typo { field, at, message, harm } in typos {
+        for Typo { field, at, message, impact } in typos {
             let field = String::from(of.map_or(Path::root(), |of| of.position.path()).join(&field.to_string()));
-            if self.strict || harm == Harm::Empties {
+            if self.strict || impact == TypoImpact::Empties {
                 let component = of.map(Component::subject);
                 problems.push(Problem { component, ..Problem::new(Kind::NotADesign, field, at, message) });
-            } else if harm == Harm::Loses {
+            } else if impact == TypoImpact::Loses {
                 let component = of.map(|of| of.id.to_string()).unwrap_or_default();
                 warnings.add(|| Warning { at, place: None, component, field, code: Code::ValueSuspicious, message });
             }
@@ -444,7 +446,7 @@ impl<'t> Component<'t> {
             manifest::choose(&self.name, &configured, &rule).map(|chosen| chosen.name().to_owned()).unwrap_or_default();
         let given = manifest::namespace(self);
         let namespace = given.as_deref().unwrap_or(default_namespace);
-        changes.apply(Object { component: self, name: &name, namespace }, problems, budget)
+        changes.apply(PatchObject { component: self, name: &name, namespace }, problems, budget)
     }
 
     /// Returns the name in its configuration, and the rule for the names of its kind.
@@ -471,14 +473,14 @@ impl<'t> Component<'t> {
 }
 
 /// The checks of one component.
-struct Check<'t, 'p, 'r> {
+struct ComponentChecker<'t, 'p, 'r> {
     component: &'p mut Component<'t>,
     near: &'p mut NearMisses<'r>,
     problems: &'p mut Problems,
     warnings: &'p mut Warnings,
 }
 
-impl<'t> Check<'t, '_, '_> {
+impl<'t> ComponentChecker<'t, '_, '_> {
     /// Returns the name, namespace and route of the component's object.
     fn draft(&mut self, found: Found<'_>, default_namespace: &'t str) -> (Cow<'t, str>, Option<Cow<'t, str>>, Route) {
         if self.component.kind.is_missing() {
@@ -666,7 +668,7 @@ impl<'t> Check<'t, '_, '_> {
     fn repair(&mut self) {
         let Component { configuration, api_version, kind, .. } = &mut *self.component;
         for found in manifest::repair::repair(configuration, api_version, kind) {
-            let manifest::repair::Finding { path, at, message, conflicts_with } = found;
+            let manifest::repair::RepairFinding { path, at, message, conflicts_with } = found;
             match conflicts_with {
                 Some(earlier) => self.problems.push(
                     Problem::new(Kind::DuplicateKey, path, at, message).repeats(earlier).of(self.component.subject()),
@@ -705,7 +707,8 @@ impl<'t> Check<'t, '_, '_> {
         let (configured, rule) = self.component.naming();
         let Some(chosen) = manifest::choose(&self.component.name, &configured, &rule) else {
             if self.component.name.is_missing() {
-                let generated = self.component.configuration.get("metadata").and_then(|it| it.get(&["generateName"]));
+                let generated =
+                    self.component.configuration.get("metadata").and_then(|metadata| metadata.get(&["generateName"]));
                 let what = match generated.filter(|_| self.component.is_manifest()) {
                     Some(_) => {
                         "has only `generateName`, but an object needs a fixed name to be applied and found again"

@@ -7,7 +7,7 @@ use switchyard_proto::hooks::{self, Event, Hook, Phase};
 
 use super::draft::Draft;
 use super::order::Edges;
-use super::{Operation, Wishes};
+use super::{Operation, PlanOptions};
 use crate::budget::{Budget, Spent};
 use crate::design::{Component, manifests};
 use crate::document::{Node, Text, Value};
@@ -18,16 +18,16 @@ const STEP: usize = 2_500;
 
 /// The steps of hooks, while the other objects are ordered.
 #[derive(Default)]
-pub(super) struct Hooks<'t, 'r> {
+pub(super) struct HookSteps<'t, 'r> {
     /// Those that come before the other objects, and after them, in the direction of a deployment.
-    front: Vec<Step<'t, 'r>>,
-    back: Vec<Step<'t, 'r>>,
+    front: Vec<HookStep<'t, 'r>>,
+    back: Vec<HookStep<'t, 'r>>,
     /// Those that the plan only carries.
-    unordered: Vec<Step<'t, 'r>>,
+    unordered: Vec<HookStep<'t, 'r>>,
     undeploys: bool,
 }
 
-struct Step<'t, 'r> {
+struct HookStep<'t, 'r> {
     draft: Draft<'t, 'r>,
     hook: Hook,
     /// The other objects that it depends on, and its Namespace and CRD.
@@ -38,11 +38,11 @@ struct Step<'t, 'r> {
 pub(super) fn take<'t, 'r>(
     semantic: &mut Vec<Draft<'t, 'r>>,
     edges: &mut Edges,
-    wishes: &Wishes,
+    options: &PlanOptions,
     budget: &Budget,
-) -> Result<Hooks<'t, 'r>, Spent> {
-    let mut taken = Hooks { undeploys: wishes.operation == Operation::Undeploy, ..Hooks::default() };
-    if !wishes.tests && !semantic.iter().any(Draft::is_hook) {
+) -> Result<HookSteps<'t, 'r>, Spent> {
+    let mut taken = HookSteps { undeploys: options.operation == Operation::Undeploy, ..HookSteps::default() };
+    if !options.tests && !semantic.iter().any(Draft::is_hook) {
         return Ok(taken);
     }
     let drafts = std::mem::take(semantic);
@@ -51,26 +51,26 @@ pub(super) fn take<'t, 'r>(
     for (mut draft, number) in drafts.into_iter().zip(0..) {
         numbers.push(semantic.len() as u32);
         let Some(hook) = manifests::role(&draft.component).hook() else {
-            stays.push(!wishes.tests);
-            semantic.extend(Some(draft).filter(|_| !wishes.tests));
+            stays.push(!options.tests);
+            semantic.extend(Some(draft).filter(|_| !options.tests));
             continue;
         };
         let needs = [edges.declared.before(number), edges.implicit.before(number)].concat();
         let id = hooks::split_id(&draft.component.id).map(|(_, rest)| rest.to_owned()).unwrap_or_default();
-        let groups = groups(&hook.events, wishes);
+        let groups = groups(&hook.events, options);
         let bytes = STEP + draft.component.configuration.iter().map(|entry| size(&entry.node)).sum::<usize>();
         budget.spend(groups.len() * bytes)?;
         stays.push(groups.iter().any(|events| events[0] == Event::Sync));
         for events in groups {
             draft.component.id.set(hooks::step_id(events, &id).into());
-            let step = Step { draft: draft.clone(), hook: hook.clone(), needs: needs.clone() };
+            let step = HookStep { draft: draft.clone(), hook: hook.clone(), needs: needs.clone() };
             match events[0].phase() {
                 Phase::Sync => semantic.push(step.draft),
                 Phase::Pre => taken.front.push(step),
                 Phase::Post => taken.back.push(step),
                 Phase::PostDelete if taken.undeploys => taken.front.push(step),
                 Phase::PreDelete if taken.undeploys => taken.back.push(step),
-                _ if wishes.tests => taken.front.push(step),
+                _ if options.tests => taken.front.push(step),
                 _ => taken.unordered.push(step),
             }
         }
@@ -82,18 +82,19 @@ pub(super) fn take<'t, 'r>(
             chain.reverse();
         }
         for step in chain {
-            step.needs = step.needs.iter().filter(|&&it| stays[it as usize]).map(|&it| numbers[it as usize]).collect();
+            step.needs =
+                step.needs.iter().filter(|&&need| stays[need as usize]).map(|&need| numbers[need as usize]).collect();
         }
     }
     Ok(taken)
 }
 
 /// Returns the events of each step that a hook has in the plan.
-fn groups<'e>(events: &'e [Event], wishes: &Wishes) -> Vec<&'e [Event]> {
-    let deploys = wishes.operation == Operation::Deploy && !wishes.tests;
+fn groups<'e>(events: &'e [Event], options: &PlanOptions) -> Vec<&'e [Event]> {
+    let deploys = options.operation == Operation::Deploy && !options.tests;
     let is_wanted = |events: &&[Event]| match events[0].phase() {
-        Phase::PreDelete | Phase::PostDelete => wishes.operation == Operation::Undeploy,
-        Phase::Test => wishes.tests,
+        Phase::PreDelete | Phase::PostDelete => options.operation == Operation::Undeploy,
+        Phase::Test => options.tests,
         _ => deploys,
     };
     let groups: Vec<_> = events.chunk_by(|one, other| one.phase() == other.phase()).filter(is_wanted).collect();
@@ -111,13 +112,13 @@ fn size(node: &Node<'_>) -> usize {
         }
 }
 
-impl Step<'_, '_> {
+impl HookStep<'_, '_> {
     fn rank(&self) -> impl Ord {
         self.hook.rank(&self.draft.component.kind, &self.draft.name)
     }
 }
 
-impl<'t, 'r> Hooks<'t, 'r> {
+impl<'t, 'r> HookSteps<'t, 'r> {
     /// Returns for each of the other objects whether it has to be there before the first hook: a hook needs it, or it is in the
     /// `crds` folder of a chart.
     pub(super) fn early(&self, semantic: &[Draft<'_, '_>], edges: &Edges, text: Option<Text<'_>>) -> Vec<bool> {
@@ -133,7 +134,7 @@ impl<'t, 'r> Hooks<'t, 'r> {
             let line = source.and_then(|&source| text[source..].lines().next()).unwrap_or_default();
             &**kind == "CustomResourceDefinition" && line.contains("/crds/") && !line.contains("/templates/")
         };
-        let crds = semantic.iter().zip(0..).filter(|(draft, _)| is_of_crds(&draft.component)).map(|(_, it)| it);
+        let crds = semantic.iter().zip(0..).filter(|(draft, _)| is_of_crds(&draft.component)).map(|(_, number)| number);
         let mut open: Vec<u32> = self.front.iter().flat_map(|step| &step.needs).copied().chain(crds).collect();
         while let Some(number) = open.pop() {
             if !std::mem::replace(&mut early[number as usize], true) {

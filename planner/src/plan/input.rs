@@ -2,7 +2,7 @@
 
 use switchyard_proto::hooks::{Phase, Role};
 
-use super::{Code, Operation, Warning, Warnings, Wishes};
+use super::{Code, Operation, PlanOptions, Warning, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, foreign, manifests};
 use crate::document::{self, At, Doubt, Limits, Node, Stream, Text};
@@ -10,15 +10,15 @@ use crate::files::{Joined, Origins};
 use crate::problem::{Kind, Problem, Problems, Subcode, quoted, shortened};
 
 /// The documents of a request as they were read.
-pub(super) struct Read<'t> {
-    pub(super) content: Content<'t>,
+pub(super) struct ParsedInput<'t> {
+    pub(super) content: InputContent<'t>,
     pub(super) problems: Problems,
     pub(super) doubts: Vec<Doubt>,
     pub(super) text: Option<Text<'t>>,
     pub(super) origins: Origins,
 }
 
-pub(super) enum Content<'t> {
+pub(super) enum InputContent<'t> {
     /// One document; `None` if it could not be read.
     Design(Option<Node<'t>>),
     Manifests(Vec<Node<'t>>),
@@ -35,11 +35,14 @@ fn is_description(text: &str, file: &crate::files::Origin, limits: &Limits, budg
     Ok(!stream.documents.iter().any(foreign::is_manifest))
 }
 
-impl<'t> Read<'t> {
+impl<'t> ParsedInput<'t> {
     /// Takes a tree that was not read from text.
     pub(super) fn of_tree(node: Node<'t>, doubts: Vec<Doubt>) -> Self {
-        let content =
-            if foreign::is_manifest(&node) { Content::Manifests(vec![node]) } else { Content::Design(Some(node)) };
+        let content = if foreign::is_manifest(&node) {
+            InputContent::Manifests(vec![node])
+        } else {
+            InputContent::Design(Some(node))
+        };
         Self { content, problems: Problems::default(), doubts, text: None, origins: Origins::default() }
     }
 
@@ -49,21 +52,21 @@ impl<'t> Read<'t> {
         let (node, problems, doubt) = document::read_within(text, limits, budget);
         let problems = problems.into();
         let doubts = doubt.into_iter().collect();
-        Self { content: Content::Design(node), problems, doubts, text: Some(text), origins }
+        Self { content: InputContent::Design(node), problems, doubts, text: Some(text), origins }
     }
 
     /// Reads a text that is not from a file.
-    pub(super) fn of_text(text: &'t str, wishes: &Wishes, budget: &Budget) -> Result<Self, Spent> {
-        let limits = &wishes.limits;
+    pub(super) fn of_text(text: &'t str, options: &PlanOptions, budget: &Budget) -> Result<Self, Spent> {
+        let limits = &options.limits;
         if text.len() > limits.bytes {
             return Ok(Self::of_design(text, Origins::default(), limits, budget));
         }
-        let before = budget.mark();
+        let before = budget.checkpoint();
         let mut stream = Stream::default();
         stream.read(text, 0..text.len(), foreign::is_manifest, limits, budget)?;
         let is_blank = stream.documents.is_empty() && stream.problems.is_empty();
-        if stream.documents.iter().any(foreign::is_manifest) || (is_blank && !wishes.name.is_empty()) {
-            return Ok(Self::of_stream(stream, Content::Manifests, text, Origins::default()));
+        if stream.documents.iter().any(foreign::is_manifest) || (is_blank && !options.name.is_empty()) {
+            return Ok(Self::of_stream(stream, InputContent::Manifests, text, Origins::default()));
         }
         Ok(Self::design_in(stream, text, Origins::default(), before, limits, budget))
     }
@@ -72,7 +75,7 @@ impl<'t> Read<'t> {
     pub(super) fn of_files(joined: &'t mut Joined, limits: &Limits, budget: &Budget) -> Result<Self, Spent> {
         let text = joined.text.as_str();
         let origins = std::mem::take(&mut joined.origins);
-        let before = budget.mark();
+        let before = budget.checkpoint();
         let mut stream = Stream { problems: std::mem::take(&mut joined.problems), ..Stream::default() };
         let are_decoded = stream.problems.is_empty();
         let mut filled = Vec::new();
@@ -94,7 +97,7 @@ impl<'t> Read<'t> {
                 return Ok(Self::design_in(stream, text, origins, before, limits, budget));
             }
         }
-        Ok(Self::of_stream(stream, Content::Manifests, text, origins))
+        Ok(Self::of_stream(stream, InputContent::Manifests, text, origins))
     }
 
     /// Takes the design from the documents of its text. A design is one document, so the text is read again if it was split.
@@ -102,12 +105,12 @@ impl<'t> Read<'t> {
         stream: Stream<'t>,
         text: &'t str,
         origins: Origins,
-        before: crate::budget::Mark,
+        before: crate::budget::BudgetCheckpoint,
         limits: &Limits,
         budget: &Budget,
     ) -> Self {
         if stream.is_whole && !(stream.documents.is_empty() && stream.problems.is_empty()) {
-            return Self::of_stream(stream, |mut documents| Content::Design(documents.pop()), text, origins);
+            return Self::of_stream(stream, |mut documents| InputContent::Design(documents.pop()), text, origins);
         }
         drop(stream);
         budget.rewind(before);
@@ -116,7 +119,7 @@ impl<'t> Read<'t> {
 
     fn of_stream(
         stream: Stream<'t>,
-        content: fn(Vec<Node<'t>>) -> Content<'t>,
+        content: fn(Vec<Node<'t>>) -> InputContent<'t>,
         text: &'t str,
         origins: Origins,
     ) -> Self {
@@ -127,7 +130,7 @@ impl<'t> Read<'t> {
     /// Returns the text of a design that Meshery has wrapped in a deploy request, a stored design, an upsert or a search result,
     /// and the id that stands beside it.
     pub(super) fn wrapped(&self) -> Option<(String, Option<String>)> {
-        let (Content::Design(Some(node)), Some(_)) = (&self.content, self.text) else { return None };
+        let (InputContent::Design(Some(node)), Some(_)) = (&self.content, self.text) else { return None };
         if node.get(&["components"]).is_some() || node.get(&["services"]).is_some() {
             return None;
         }
@@ -146,23 +149,23 @@ impl<'t> Read<'t> {
 /// without any file asks for that, and a chart whose values turn everything off.
 pub(super) fn of_manifests<'t>(
     documents: Vec<Node<'t>>,
-    mut reader: manifests::Reader<'_, 't>,
-    wishes: &Wishes,
+    mut reader: manifests::ManifestReader<'_, 't>,
+    options: &PlanOptions,
     warnings: &mut Warnings,
 ) -> Result<Option<Design<'t>>, Spent> {
-    let (design, manifests::LeftOut { hooks, repeated }) = reader.read(documents, &wishes.name)?;
-    let deploys = wishes.operation == Operation::Deploy && !wishes.tests;
+    let (design, manifests::LeftOut { hooks, repeated }) = reader.read(documents, &options.name)?;
+    let deploys = options.operation == Operation::Deploy && !options.tests;
     let has_objects = design.components.manifests().iter().any(|object| match manifests::role(object) {
         Role::Hook(hook) if deploys => hook.events[0].phase() <= Phase::Post,
         _ => true,
     });
-    if has_objects && wishes.name.is_empty() {
+    if has_objects && options.name.is_empty() {
         let message = Subcode::NameMissing.message("set `name` in the request (`--name` on the command line)");
         reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
         return Ok(None);
     }
     let is_rendered = reader.origins.files().iter().any(|file| file.handling.is_rendered);
-    if !has_objects && !wishes.is_name_alone && !is_rendered && reader.problems.is_empty() {
+    if !has_objects && !options.is_name_alone && !is_rendered && reader.problems.is_empty() {
         let found = match hooks.is_empty() && design.components.left() == 0 {
             true => "the input has no objects, only comments, empty documents or empty lists",
             false => "the input has no objects apart from hooks that a deployment does not run",

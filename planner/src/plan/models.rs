@@ -9,7 +9,7 @@ use crate::design::Component;
 use crate::document::Node;
 use crate::problem::{Subcode, quoted};
 use crate::registry::meshery::is_chart;
-use crate::registry::{Address, Doubt, Found, KUBERNETES, Source};
+use crate::registry::{Address, EntrySource, Found, KUBERNETES, ModelWarning};
 
 /// Longest URL that is repeated from a design, in bytes.
 const MAX_URL: usize = 1_024;
@@ -23,29 +23,30 @@ impl Told {
         &mut self,
         component: &Component<'_>,
         found: Found<'_>,
-        doubt: Doubt<'_>,
+        model_warning: ModelWarning<'_>,
         warnings: &mut Warnings,
     ) {
         let [model, kind, version] = [&*component.model, &component.kind, &component.model_version].map(quoted);
-        let taken = quoted(found.model.map_or("", |it| &it.version));
-        let (name, address) = found.registrant.map_or(("", &Address::None), |it| (&it.name, &it.address));
-        let rest = match doubt {
-            Doubt::OtherVersion if component.model_version.is_empty() => {
+        let taken = quoted(found.model.map_or("", |model| &model.version));
+        let (name, address) =
+            found.registrant.map_or(("", &Address::None), |registrant| (&registrant.name, &registrant.address));
+        let rest = match model_warning {
+            ModelWarning::OtherVersion if component.model_version.is_empty() => {
                 format!("several versions of model {model}, and the design names none; the newest, {taken}, is used")
             }
-            Doubt::OtherVersion => {
+            ModelWarning::OtherVersion => {
                 format!("no version {version} of model {model} for this component; the nearest, {taken}, is used")
             }
-            Doubt::OtherKinds => {
+            ModelWarning::OtherKinds => {
                 format!(
                     "no kind {kind} in model {model}; the component goes to the model's adapter at {address}, which may not know it"
                 )
             }
-            Doubt::Overrides(other) => format!(
+            ModelWarning::Overrides(other) => format!(
                 "kind {kind} of model {model} for registrant {}, so the adapter at {other}, which has registered it too, does not get it",
                 quoted(name)
             ),
-            Doubt::OtherModel => {
+            ModelWarning::OtherModel => {
                 format!("no model {model}; kind {kind} is applied directly, because cluster {} serves it", quoted(name))
             }
         };
@@ -54,16 +55,17 @@ impl Told {
 
     /// A design cannot choose what is installed, so its chart is only offered to whoever keeps the registry.
     pub(super) fn of_chart(&mut self, component: &Component<'_>, found: Found<'_>, warnings: &mut Warnings) {
-        let of_model = component.rest.get("model").and_then(|it| it.get(&["metadata"]));
+        let of_model = component.rest.get("model").and_then(|model| model.get(&["metadata"]));
         let mut urls = [of_model, component.rest.get("metadata")]
             .into_iter()
-            .filter_map(|it| it?.get(&["source_uri"]).and_then(Node::as_str));
-        let is_plain =
-            |url: &&str| url.len() + component.model.len() <= MAX_URL && url.bytes().all(|it| it.is_ascii_graphic());
+            .filter_map(|metadata| metadata?.get(&["source_uri"]).and_then(Node::as_str));
+        let is_plain = |url: &&str| {
+            url.len() + component.model.len() <= MAX_URL && url.bytes().all(|byte| byte.is_ascii_graphic())
+        };
         let Some((url, registrant)) = urls.find(|url| is_chart(url)).filter(is_plain).zip(found.registrant) else {
             return;
         };
-        let (place, version, registrant) = match found.model.filter(|it| it.source == Source::Configured) {
+        let (place, version, registrant) = match found.model.filter(|model| model.source == EntrySource::Configured) {
             Some(entry) => ("in place of the model's entry", entry.version.as_str(), registrant.name.as_str()),
             None if registrant.address == Address::None => ("under `models`", "", KUBERNETES),
             None if found.model.is_none() => ("under `models`", "", registrant.name.as_str()),
@@ -72,7 +74,7 @@ impl Told {
         };
         let version = if version.is_empty() { String::new() } else { format!(", version: {}", json!(version)) };
         let [name, registrant, url] =
-            [&*component.model, registrant, &switchyard_proto::presentable(url)].map(|it| json!(it));
+            [&*component.model, registrant, &switchyard_proto::presentable(url)].map(|text| json!(text));
         let message = format!(
             "the registry has no chart for model {}, so none is installed. The design names one; if you trust it, put this line into \
              the registry {place}: - {{name: {name}{version}, registrant: {registrant}, chart: {{url: {url}}}}}",

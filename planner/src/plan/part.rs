@@ -36,7 +36,7 @@ pub struct Placement {
 }
 
 /// A selection whose components are resolved to their numbers.
-pub(super) struct Part {
+pub(super) struct ResolvedSelection {
     /// Whether each component is in the plan.
     kept: Vec<bool>,
     /// The clusters of the components that have a placement.
@@ -60,7 +60,7 @@ impl Selection {
         edges: &Edges,
         problems: &mut Problems,
         budget: &Budget,
-    ) -> Result<Option<Part>, Spent> {
+    ) -> Result<Option<ResolvedSelection>, Spent> {
         if self.is_everything() {
             return Ok(None);
         }
@@ -97,7 +97,7 @@ impl Selection {
             add_before(&[&edges.declared.reversed(), &edges.implicit.reversed()], &only, &mut kept);
         }
         except.into_iter().for_each(|(_, number)| kept[number as usize] = false);
-        Ok(Some(Part { kept, placed }))
+        Ok(Some(ResolvedSelection { kept, placed }))
     }
 }
 
@@ -185,7 +185,7 @@ impl<'a> Table<'a> {
     }
 }
 
-impl Part {
+impl ResolvedSelection {
     /// Removes the components that are not in the plan from drafts and edges. Warns of dependencies between the two parts.
     /// Returns whether any component was removed.
     pub(super) fn take(

@@ -14,7 +14,7 @@ use crate::graph::{self, Graph};
 use crate::manifest;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Phase {
+enum ApplyPhase {
     First,
     Main,
     Last,
@@ -24,25 +24,25 @@ enum Phase {
 const FEW: usize = 4;
 
 /// The wave of a component, and its phase there.
-type Place = (i64, Phase);
+type WavePhase = (i64, ApplyPhase);
 
 /// Adds the undeclared edges between waves and between phases. What is `early` comes before all waves.
 pub(super) fn add(semantic: &[Draft<'_, '_>], early: &[bool], edges: &mut Edges) {
     let phase =
         |Draft { component, .. }: &Draft<'_, '_>| match (manifest::group(&component.api_version), &*component.kind) {
-            ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition") => Phase::First,
-            ("apiregistration.k8s.io", "APIService") => Phase::Last,
+            ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition") => ApplyPhase::First,
+            ("apiregistration.k8s.io", "APIService") => ApplyPhase::Last,
             ("admissionregistration.k8s.io", kind) if kind.ends_with("Configuration") || kind.ends_with("Binding") => {
-                Phase::Last
+                ApplyPhase::Last
             }
-            _ => Phase::Main,
+            _ => ApplyPhase::Main,
         };
     let wave = |draft: &Draft<'_, '_>| hooks::wave(|key| annotation(&draft.component, key)).map(i64::from);
     let has_waves = semantic.iter().any(|draft| wave(draft).is_some_and(|wave| wave != 0));
     let place = |(draft, is_early): (&Draft<'_, '_>, &bool)| match (wave(draft), phase(draft)) {
         (_, phase) if *is_early => (i64::MIN, phase),
         // A Namespace or CRD without a wave must not hold up objects of negative ones.
-        (None, Phase::First) if has_waves => (i64::MIN + 1, Phase::First),
+        (None, ApplyPhase::First) if has_waves => (i64::MIN + 1, ApplyPhase::First),
         (wave, phase) => (wave.unwrap_or_default(), phase),
     };
     edges.implicit = with_phases(semantic.iter().zip(early).map(place).collect(), edges);
@@ -54,12 +54,12 @@ pub(super) fn add(semantic: &[Draft<'_, '_>], early: &[bool], edges: &mut Edges)
 /// Between large phases, one component is the link: it follows all others of the earlier phase and precedes all others of the
 /// later one. That keeps the number of edges linear. The link is never in the main phase, where others may need it to get ready.
 /// Between waves, it is the first of the later one.
-fn with_phases(mut places: Vec<Place>, Edges { declared, implicit }: &Edges) -> Graph {
+fn with_phases(mut places: Vec<WavePhase>, Edges { declared, implicit }: &Edges) -> Graph {
     let all = Graph::new(declared.len(), declared.edges().chain(implicit.edges()));
     let mut order = graph::order(&all.waves());
     for &number in &order {
         let latest = all.before(number).iter().map(|&before| places[before as usize]).max();
-        places[number as usize] = places[number as usize].max(latest.unwrap_or((i64::MIN, Phase::First)));
+        places[number as usize] = places[number as usize].max(latest.unwrap_or((i64::MIN, ApplyPhase::First)));
     }
     let place = |number: &u32| places[*number as usize];
     order.sort_by_key(place);
@@ -67,7 +67,9 @@ fn with_phases(mut places: Vec<Place>, Edges { declared, implicit }: &Edges) -> 
     // The members are in an order that respects all edges, so either end of a group can be the link.
     let mut connect = |earlier: &[u32], later: &[u32], link: u32| match earlier.len().min(later.len()) <= FEW {
         true => added.extend(earlier.iter().flat_map(|&before| later.iter().map(move |&after| (before, after)))),
-        false => added.extend(earlier.iter().map(|&it| (it, link)).chain(later.iter().map(|&it| (link, it)))),
+        false => {
+            added.extend(earlier.iter().map(|&before| (before, link)).chain(later.iter().map(|&after| (link, after))))
+        }
     };
     let waves: Vec<_> = order.chunk_by(|one, other| place(one).0 == place(other).0).collect();
     waves.windows(2).for_each(|pair| connect(pair[0], pair[1], pair[1][0]));
@@ -76,7 +78,7 @@ fn with_phases(mut places: Vec<Place>, Edges { declared, implicit }: &Edges) -> 
         for pair in phases.windows(2) {
             let earlier = pair[0];
             let later = pair[1];
-            let link = if place(&earlier[0]).1 == Phase::First { earlier[earlier.len() - 1] } else { later[0] };
+            let link = if place(&earlier[0]).1 == ApplyPhase::First { earlier[earlier.len() - 1] } else { later[0] };
             connect(earlier, later, link);
         }
     }
@@ -96,7 +98,7 @@ mod tests {
         #[test]
         fn phases_follow_each_other_with_few_edges_and_no_cycle(
             phases in (1..4_i64).prop_flat_map(|waves| {
-                prop::collection::vec((0..waves, prop::sample::select(vec![Phase::First, Phase::Main, Phase::Last])), 1..60)
+                prop::collection::vec((0..waves, prop::sample::select(vec![ApplyPhase::First, ApplyPhase::Main, ApplyPhase::Last])), 1..60)
             }),
             pairs in prop::collection::vec((0..60_u32, 0..60_u32), 0..12),
         ) {

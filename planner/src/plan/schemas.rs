@@ -6,7 +6,7 @@ use super::draft::Draft;
 use super::{Code, Warning, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::document::At;
-use crate::manifest::schema::{Finding, Schemas};
+use crate::manifest::schema::{SchemaFinding, Schemas};
 use crate::problem::{Kind, Problem, Problems, Subcode};
 use crate::route::Route;
 
@@ -25,13 +25,16 @@ pub(super) fn check(
         }
     }
     // Other checks have better advice for the fields that they know.
-    let of_problems =
-        problems.kept().iter().filter_map(|it| Some((it.component.as_ref()?.id.clone(), it.field.clone())));
-    let of_warnings = warnings.kept().iter().filter(|it| !strict && it.code == Code::ValueSuspicious);
-    let known: HashSet<_> = of_problems.chain(of_warnings.map(|it| (it.component.clone(), it.field.clone()))).collect();
+    let of_problems = problems
+        .kept()
+        .iter()
+        .filter_map(|problem| Some((problem.component.as_ref()?.id.clone(), problem.field.clone())));
+    let of_warnings = warnings.kept().iter().filter(|warning| !strict && warning.code == Code::ValueSuspicious);
+    let known: HashSet<_> =
+        of_problems.chain(of_warnings.map(|warning| (warning.component.clone(), warning.field.clone()))).collect();
     for Draft { component, .. } in drafts.iter().filter(|draft| draft.route == Route::Direct) {
         budget.check()?;
-        for Finding { path, at, message } in
+        for SchemaFinding { path, at, message } in
             schemas.check(&component.configuration, &component.api_version, &component.kind)
         {
             let position = &component.position;

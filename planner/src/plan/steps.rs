@@ -10,7 +10,7 @@ use crate::manifest::{self, Identity, Marks};
 use crate::route::Route;
 
 /// Options for the steps.
-pub(super) struct Answer<'a> {
+pub(super) struct StepOptions<'a> {
     pub(super) operation: Operation,
     /// Whether steps include their charts.
     pub(super) charts: bool,
@@ -26,10 +26,10 @@ pub(super) fn build<'t>(
     drafts: Drafts<'t, '_>,
     edges: Edges,
     marks: &'t Marks,
-    answer: Answer<'_>,
+    options: StepOptions<'_>,
     budget: &Budget,
 ) -> Result<Vec<Step>, Spent> {
-    let Answer { operation, charts, clusters } = answer;
+    let StepOptions { operation, charts, clusters } = options;
     // Each step has its own list once it is a message.
     let clusters: usize = clusters.iter().map(|cluster| TEXT + cluster.len()).sum();
     budget.spend(clusters.saturating_mul(drafts.semantic.len()))?;

@@ -17,7 +17,7 @@ const FEW: usize = 4;
 
 /// Objects that apply to pods without being named by them, and the workloads that they apply to.
 #[derive(Default)]
-struct Group {
+struct WorkloadGroup {
     rules: Vec<u32>,
     workloads: Vec<u32>,
 }
@@ -25,21 +25,26 @@ struct Group {
 /// Adds the undeclared edges from each object to those that use it.
 pub(super) fn add(semantic: &[Draft<'_, '_>], edges: &mut Edges) {
     let mut candidates = candidates(semantic);
-    candidates.retain(|it| it.before != it.after && edges.declared.before(it.after).binary_search(&it.before).is_err());
+    candidates.retain(|candidate| {
+        candidate.before != candidate.after
+            && edges.declared.before(candidate.after).binary_search(&candidate.before).is_err()
+    });
     if candidates.is_empty() {
         return;
     }
     let all = Graph::new(semantic.len(), edges.declared.edges().chain(edges.implicit.edges()));
     let kept = candidates.iter().zip(graph::accept(&all, &candidates)).filter(|(_, is_kept)| *is_kept);
-    edges.implicit =
-        Graph::new(semantic.len(), edges.implicit.edges().chain(kept.map(|(it, _)| (it.before, it.after))));
+    edges.implicit = Graph::new(
+        semantic.len(),
+        edges.implicit.edges().chain(kept.map(|(candidate, _)| (candidate.before, candidate.after))),
+    );
 }
 
 fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
     let mut named = HashMap::new();
     let mut used = Vec::new();
     // By namespace, and by the account if they are bindings.
-    let mut groups = BTreeMap::<(&str, Option<&str>), Group>::new();
+    let mut groups = BTreeMap::<(&str, Option<&str>), WorkloadGroup>::new();
     for (draft, number) in semantic.iter().zip(0..) {
         let group = manifest::group(&draft.component.api_version);
         let kind = &*draft.component.kind;
@@ -58,19 +63,23 @@ fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
             }
         }
         let uses = references::of(group, kind, |key| object.get(key));
-        used.extend(uses.references.iter().map(|it| ((it.kind, it.kind.namespace(namespace), it.name), number)));
+        used.extend(
+            uses.references
+                .iter()
+                .map(|reference| ((reference.kind, reference.kind.namespace(namespace), reference.name), number)),
+        );
         if uses.has_pods {
-            let accounts = uses.references.iter().filter(|it| it.kind == Kind::ServiceAccount);
-            for account in accounts.map(|it| Some(it.name)).chain([None]) {
+            let accounts = uses.references.iter().filter(|reference| reference.kind == Kind::ServiceAccount);
+            for account in accounts.map(|reference| Some(reference.name)).chain([None]) {
                 groups.entry((namespace, account)).or_default().workloads.push(number);
             }
         }
     }
     let by_name = used.into_iter().filter_map(|(key, after)| Some(Candidate { before: *named.get(&key)?, after }));
-    by_name.chain(groups.values().flat_map(Group::edges)).collect()
+    by_name.chain(groups.values().flat_map(WorkloadGroup::edges)).collect()
 }
 
-impl Group {
+impl WorkloadGroup {
     /// Returns edges that put all rules before all workloads. If there are many of both, the last rule follows the others and
     /// precedes the workloads, which keeps the number of edges linear.
     fn edges(&self) -> Vec<Candidate> {

@@ -12,8 +12,8 @@ use uuid::Uuid;
 use super::Declined;
 use super::request::Sent;
 use crate::problem::quoted;
-use crate::registry::Source;
-use crate::registry::export::{self, Document};
+use crate::registry::EntrySource;
+use crate::registry::export::{self, StoredModel};
 
 /// Maximum number of files. Istio's adapter has about 150.
 const MAX_VERSIONS: usize = 2_000;
@@ -41,14 +41,19 @@ pub(super) fn store(folder: &Path, sent: &Sent) -> Result<(), Declined> {
         )
     };
     let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
-    let mut new =
-        Document::new((model, version), Source::Registration, Some(registrant), &now, std::slice::from_ref(kind));
+    let mut new = StoredModel::new(
+        (model, version),
+        EntrySource::Registration,
+        Some(registrant),
+        &now,
+        std::slice::from_ref(kind),
+    );
 
     let _turn = lock(folder).map_err(failed)?;
     let mut all = export::read(&path).map_err(failed)?;
-    match all.iter_mut().find(|it| it.components.is_superset(&new.components)) {
+    match all.iter_mut().find(|document| document.components.is_superset(&new.components)) {
         Some(former) if former.has_address_of(&new) => return Ok(()),
-        Some(former) => former.components.retain(|it| it.component != *kind),
+        Some(former) => former.components.retain(|component| component.component != *kind),
         None => {
             if let Some(limit) = reached_limit(folder, &all).map_err(failed)? {
                 let why = format!(
@@ -59,16 +64,16 @@ pub(super) fn store(folder: &Path, sent: &Sent) -> Result<(), Declined> {
             }
         }
     }
-    if let Some(own) = all.iter_mut().find(|it| it.has_address_of(&new)) {
+    if let Some(own) = all.iter_mut().find(|document| document.has_address_of(&new)) {
         new.components.append(&mut own.components);
     }
-    all.retain(|it| !it.components.is_empty());
+    all.retain(|document| !document.components.is_empty());
     all.insert(0, new);
     export::write(&path, &all).map_err(failed)
 }
 
 /// Returns the limit that keeps another kind out of a file with these entries.
-fn reached_limit(folder: &Path, entries: &[Document]) -> io::Result<Option<String>> {
+fn reached_limit(folder: &Path, entries: &[StoredModel]) -> io::Result<Option<String>> {
     let mut files = 0;
     let mut bytes = 0;
     for file in fs::read_dir(folder)? {
@@ -76,7 +81,7 @@ fn reached_limit(folder: &Path, entries: &[Document]) -> io::Result<Option<Strin
         files += usize::from(file.file_name().as_encoded_bytes().ends_with(b".json"));
         bytes += file.metadata()?.len();
     }
-    Ok(if entries.iter().map(|it| it.components.len()).sum::<usize>() >= MAX_KINDS {
+    Ok(if entries.iter().map(|document| document.components.len()).sum::<usize>() >= MAX_KINDS {
         Some(format!("{MAX_KINDS} kinds in one version"))
     } else if entries.is_empty() && files >= MAX_VERSIONS {
         Some(format!("{MAX_VERSIONS} versions of models"))
@@ -96,16 +101,16 @@ fn file_name(model: &str, version: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::registry::{Address, Kind, Registrant};
+    use crate::registry::{Address, ModelKind, Registrant};
 
-    fn kind(number: usize) -> Kind {
-        Kind { kind: format!("K{number}"), api_version: "v1".into() }
+    fn kind(number: usize) -> ModelKind {
+        ModelKind { kind: format!("K{number}"), api_version: "v1".into() }
     }
 
     fn stored(folder: &Path, version: &str, number: usize, port: u16) -> Result<(), String> {
         let registrant = Registrant { address: Address::At { host: "mesh".into(), port }, ..Registrant::named("mesh") };
         store(folder, &Sent { model: "../m".into(), version: version.into(), kind: kind(number), registrant })
-            .map_err(|it| it.1)
+            .map_err(|declined| declined.1)
     }
 
     #[test]
@@ -113,7 +118,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         let kinds = (0..MAX_KINDS).map(kind).collect::<Vec<_>>();
-        let full = Document::new(("../m", "1"), Source::Registration, None, "", &kinds);
+        let full = StoredModel::new(("../m", "1"), EntrySource::Registration, None, "", &kinds);
         export::write(&folder.join(file_name("../m", "1")), &[full]).unwrap();
         assert!(stored(folder, "1", MAX_KINDS, 1).unwrap_err().contains("500 kinds"));
         (2..MAX_VERSIONS).for_each(|number| fs::write(folder.join(format!("{number}.json")), "").unwrap());

@@ -7,7 +7,7 @@ use switchyard_service::address_pattern::AddressPattern;
 
 use super::Declined;
 use crate::document::{self, Limits, Node, Text};
-use crate::registry::{Address, Kind, Registrant, meshery};
+use crate::registry::{Address, ModelKind, Registrant, meshery};
 
 /// Maximum length of a name or version, in bytes.
 const MAX_TEXT: usize = 253;
@@ -17,7 +17,7 @@ const MAX_TEXT: usize = 253;
 pub(super) struct Sent {
     pub(super) model: String,
     pub(super) version: String,
-    pub(super) kind: Kind,
+    pub(super) kind: ModelKind,
     pub(super) registrant: Registrant,
 }
 
@@ -81,7 +81,9 @@ mod tests {
     #[test]
     fn localhost_stands_for_the_sender_unless_it_is_allowed_itself() {
         let address = |host: &str, allowed: &str| {
-            permitted(host.into(), 1, [192, 0, 2, 7].into(), &[allowed.parse().unwrap()]).ok().map(|it| it.to_string())
+            permitted(host.into(), 1, [192, 0, 2, 7].into(), &[allowed.parse().unwrap()])
+                .ok()
+                .map(|address| address.to_string())
         };
         assert_eq!(address("localhost", "localhost:*").as_deref(), Some("localhost:1"));
         assert_eq!(address("localhost", "192.0.2.7:*").as_deref(), Some("192.0.2.7:1"));

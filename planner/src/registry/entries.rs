@@ -19,8 +19,8 @@ pub struct Model {
     /// Whether it contains only drawings (D3).
     pub is_annotation: bool,
     /// Sorted. Empty for all.
-    pub(crate) kinds: Box<[Kind]>,
-    pub(crate) source: Source,
+    pub(crate) kinds: Box<[ModelKind]>,
+    pub(crate) source: EntrySource,
     pub(crate) file: FileName,
     /// When its registrant was last updated, in RFC 3339; may be empty.
     pub(super) updated: Box<str>,
@@ -29,7 +29,7 @@ pub struct Model {
 
 /// A kind of component, in Meshery's form.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Kind {
+pub(crate) struct ModelKind {
     pub(crate) kind: String,
     #[serde(rename = "version")]
     pub(crate) api_version: String,
@@ -38,7 +38,7 @@ pub(crate) struct Kind {
 /// From where an entry is known. The names are a stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Source {
+pub(crate) enum EntrySource {
     /// `switchyard.v1.Registry`, in a file or a request.
     Configured,
     Meshery,
@@ -68,7 +68,7 @@ pub(crate) struct Wanted<'a> {
 
 /// Why the entry that a component gets may not be the one that its author meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Doubt<'r> {
+pub(crate) enum ModelWarning<'r> {
     OtherVersion,
     /// It is an adapter's, which has registered only other kinds.
     OtherKinds,
@@ -80,7 +80,7 @@ pub(crate) enum Doubt<'r> {
 
 /// Sorted by version, so that a request with many versions and components takes no quadratic time.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Entries {
+pub(super) struct ModelEntries {
     pub(super) all: Vec<Model>,
     /// Whether they lead to different addresses.
     divided: bool,
@@ -97,7 +97,7 @@ impl Model {
             chart,
             is_annotation,
             kinds: Default::default(),
-            source: Source::Configured,
+            source: EntrySource::Configured,
             file: Default::default(),
             updated: Default::default(),
             order,
@@ -114,18 +114,19 @@ impl Model {
 
     /// Reports whether it names the kind. Old designs leave the apiVersion out.
     pub(super) fn names(&self, kind: &str, api_version: &str) -> bool {
-        let from = self.kinds.partition_point(|it| it.kind.as_str() < kind);
-        let mut same = self.kinds[from..].iter().take_while(|it| it.kind == kind);
-        same.any(|it| api_version.is_empty() || it.api_version.is_empty() || it.api_version == api_version)
+        let from = self.kinds.partition_point(|listed| listed.kind.as_str() < kind);
+        let mut same = self.kinds[from..].iter().take_while(|listed| listed.kind == kind);
+        same.any(|listed| api_version.is_empty() || listed.api_version.is_empty() || listed.api_version == api_version)
     }
 }
 
-impl Entries {
+impl ModelEntries {
     /// Of the entries of one version, the earlier takes precedence.
     pub(super) fn new(mut all: Vec<Model>, registrants: &[Registrant]) -> Self {
         all.sort_by(|one, other| (one.order, &one.version).cmp(&(other.order, &other.version)));
         let divided = all.windows(2).any(|pair| pair[0].address(registrants) != pair[1].address(registrants));
-        let by_kind = all.iter().any(|it| !it.kinds.is_empty() && it.has_adapter(registrants));
+        let by_kind =
+            all.iter().any(|other_model| !other_model.kinds.is_empty() && other_model.has_adapter(registrants));
         Self { all, divided, by_kind }
     }
 
@@ -134,7 +135,7 @@ impl Entries {
         &'r self,
         wanted: Wanted<'_>,
         registrants: &'r [Registrant],
-    ) -> Option<(&'r Model, Option<Doubt<'r>>)> {
+    ) -> Option<(&'r Model, Option<ModelWarning<'r>>)> {
         let Wanted { version, kind, api_version, .. } = wanted;
         if let [only] = &self.all[..]
             && !self.by_kind
@@ -142,30 +143,36 @@ impl Entries {
         {
             return Some((only, None));
         }
-        let (model, doubt) = if self.by_kind && !kind.is_empty() {
+        let (model, model_warning) = if self.by_kind && !kind.is_empty() {
             let first = self.of_kind(wanted, registrants)?;
-            let is_same =
-                |it: &Model| it.address(registrants) == first.address(registrants) && it.source == first.source;
-            let is_rival = |it: &Model| {
-                it.source == Source::Registration
-                    && it.names(kind, api_version)
-                    && it.address(registrants) != first.address(registrants)
+            let is_same = |other_model: &Model| {
+                other_model.address(registrants) == first.address(registrants) && other_model.source == first.source
             };
-            let rival =
-                [version, &first.version].into_iter().find_map(|it| self.exact(it, &is_rival)?.address(registrants));
+            let is_rival = |other_model: &Model| {
+                other_model.source == EntrySource::Registration
+                    && other_model.names(kind, api_version)
+                    && other_model.address(registrants) != first.address(registrants)
+            };
+            let rival = [version, &first.version]
+                .into_iter()
+                .find_map(|rival_version| self.exact(rival_version, &is_rival)?.address(registrants));
             let is_foreign = first.has_adapter(registrants) && !first.kinds.is_empty() && !first.names(kind, "");
-            let doubt = rival.filter(|_| first.source != Source::Registration).map(Doubt::Overrides);
-            (self.exact(version, &is_same).unwrap_or(first), doubt.or(is_foreign.then_some(Doubt::OtherKinds)))
+            let model_warning =
+                rival.filter(|_| first.source != EntrySource::Registration).map(ModelWarning::Overrides);
+            (
+                self.exact(version, &is_same).unwrap_or(first),
+                model_warning.or(is_foreign.then_some(ModelWarning::OtherKinds)),
+            )
         } else {
             (self.of_version(version, &|_| true)?, None)
         };
         let is_meant = model.version == version
             || model.version.is_empty()
-            || (version.is_empty() && self.all.iter().all(|it| it.version == model.version));
-        if !is_meant && self.divided && model.source == Source::Configured {
+            || (version.is_empty() && self.all.iter().all(|other_model| other_model.version == model.version));
+        if !is_meant && self.divided && model.source == EntrySource::Configured {
             return None;
         }
-        Some((model, doubt.or((!is_meant).then_some(Doubt::OtherVersion))))
+        Some((model, model_warning.or((!is_meant).then_some(ModelWarning::OtherVersion))))
     }
 
     /// Chooses among the entries that name the kind, as Meshery does. Where Meshery would find none, it widens the search.
@@ -174,12 +181,12 @@ impl Entries {
         Wanted { version, kind, api_version, .. }: Wanted<'_>,
         registrants: &[Registrant],
     ) -> Option<&Model> {
-        let adapts = |it: &Model| it.has_adapter(registrants);
-        let is_of_adapter = self.all.iter().any(|it| adapts(it) && it.names(kind, api_version));
+        let adapts = |model: &Model| model.has_adapter(registrants);
+        let is_of_adapter = self.all.iter().any(|model| adapts(model) && model.names(kind, api_version));
         let searches: [&dyn Fn(&Model) -> bool; 4] = [
-            &|it| it.names(kind, api_version) || (it.kinds.is_empty() && (adapts(it) || !is_of_adapter)),
-            &|it| it.names(kind, ""),
-            &|it| !adapts(it),
+            &|model| model.names(kind, api_version) || (model.kinds.is_empty() && (adapts(model) || !is_of_adapter)),
+            &|model| model.names(kind, ""),
+            &|model| !adapts(model),
             &|_| true,
         ];
         searches.into_iter().find_map(|fits| self.of_version(version, fits))
@@ -188,27 +195,28 @@ impl Entries {
     fn of_version(&self, version: &str, fits: &dyn Fn(&Model) -> bool) -> Option<&Model> {
         let listed = [version, ""].into_iter().filter_map(|version| self.exact(version, fits));
         listed
-            .min_by_key(|it| it.source == Source::Registration)
+            .min_by_key(|model| model.source == EntrySource::Registration)
             .or_else(|| self.exact(&self.nearest(version, fits)?.version, fits))
     }
 
     fn exact(&self, version: &str, fits: &dyn Fn(&Model) -> bool) -> Option<&Model> {
         let key = (Order::of(version), version);
-        let from = self.all.partition_point(|it| (it.order, it.version.as_str()) < key);
-        self.all[from..].iter().take_while(|it| it.version == version).find(|it| fits(it))
+        let from = self.all.partition_point(|model| (model.order, model.version.as_str()) < key);
+        self.all[from..].iter().take_while(|model| model.version == version).find(|model| fits(model))
     }
 
     /// A version without a number gets the newest release.
     fn nearest(&self, version: &str, fits: &dyn Fn(&Model) -> bool) -> Option<&Model> {
         let wanted = Order::of(version);
         if wanted.class == Class::NoNumber {
-            return self.all.iter().rfind(|it| fits(it));
+            return self.all.iter().rfind(|model| fits(model));
         }
         let neighbours = [Class::Release, Class::PreRelease].into_iter().flat_map(|class| {
-            let (below, above) = self.all.split_at(self.all.partition_point(|it| it.order < Order { class, ..wanted }));
-            [below.iter().rfind(|it| fits(it)), above.iter().find(|it| fits(it))]
+            let (below, above) =
+                self.all.split_at(self.all.partition_point(|model| model.order < Order { class, ..wanted }));
+            [below.iter().rfind(|model| fits(model)), above.iter().find(|model| fits(model))]
         });
-        neighbours.flatten().min_by_key(|it| wanted.distance(it.order))
+        neighbours.flatten().min_by_key(|model| wanted.distance(model.order))
     }
 }
 
@@ -220,13 +228,16 @@ mod tests {
     use super::*;
 
     fn chosen(listed: &str, version: &str) -> (String, bool) {
-        let entries = Entries::new(listed.split(' ').map(|it| Model::new(it.into(), None, None, false)).collect(), &[]);
-        let (model, doubt) = entries.choose(Wanted { version, ..Wanted::default() }, &[]).unwrap();
-        (model.version.clone(), doubt.is_some())
+        let entries = ModelEntries::new(
+            listed.split(' ').map(|version| Model::new(version.into(), None, None, false)).collect(),
+            &[],
+        );
+        let (model, model_warning) = entries.choose(Wanted { version, ..Wanted::default() }, &[]).unwrap();
+        (model.version.clone(), model_warning.is_some())
     }
 
     #[test]
-    fn an_unlisted_version_gets_the_nearest_with_a_doubt() {
+    fn an_unlisted_version_gets_the_nearest_with_a_warning() {
         for (listed, version, nearest) in [
             ("1.0.0 10.0.0 10.2.0", "10.1.0", "10.2.0"),
             ("1.0.0 10.0.0 10.3.0", "10.1.0", "10.0.0"),
@@ -264,17 +275,17 @@ mod tests {
             let registrants = [Registrant::named("r"), at(1), at(2)];
             listed.sort_by_key(|listing| listing.2);
             let all = listed.iter().map(|(version, kind, who)| Model {
-                kinds: kind.chars().map(|letter| Kind { kind: letter.into(), api_version: "v1".into() }).collect(),
-                source: if *who == 2 { Source::Registration } else { Source::Meshery },
+                kinds: kind.chars().map(|letter| ModelKind { kind: letter.into(), api_version: "v1".into() }).collect(),
+                source: if *who == 2 { EntrySource::Registration } else { EntrySource::Meshery },
                 ..Model::new(version.clone(), Some(*who), None, false)
             });
-            let entries = Entries::new(all.collect(), &registrants);
-            let (model, doubt) = entries.choose(Wanted { model: "m", version: &version, kind: "A", api_version: "v1" }, &registrants).unwrap();
+            let entries = ModelEntries::new(all.collect(), &registrants);
+            let (model, model_warning) = entries.choose(Wanted { model: "m", version: &version, kind: "A", api_version: "v1" }, &registrants).unwrap();
             let who = model.registrant.unwrap();
             let is_listed = |listed_kind: &String| listed_kind.is_empty() || *listed_kind == version;
 
-            prop_assert!(who == 0 || doubt == Some(Doubt::OtherKinds) || listed.iter().any(|listing| listing.2 == who && listing.1 != "B"));
-            prop_assert!(is_listed(&model.version) || version.is_empty() || doubt.is_some());
+            prop_assert!(who == 0 || model_warning == Some(ModelWarning::OtherKinds) || listed.iter().any(|listing| listing.2 == who && listing.1 != "B"));
+            prop_assert!(is_listed(&model.version) || version.is_empty() || model_warning.is_some());
             for (its, _, other) in listed.iter().filter(|listing| listing.1 == "A") {
                 prop_assert!(!(who == 2 && *other < 2 && is_listed(its)));
                 let distance = |other_version| Order::of(&version).distance(Order::of(other_version));

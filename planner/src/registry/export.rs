@@ -8,38 +8,38 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{Address, Kind, Registrant, Registry, Source};
+use super::{Address, EntrySource, ModelKind, Registrant, Registry};
 
 /// One version of a model, with one registrant.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Document {
+pub(crate) struct StoredModel {
     name: String,
     model: Value,
     #[serde(rename = "switchyard.dev/source")]
-    pub(crate) source: Source,
+    pub(crate) source: EntrySource,
     registrant: Value,
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     metadata: Map<String, Value>,
-    pub(crate) components: BTreeSet<Component>,
+    pub(crate) components: BTreeSet<StoredComponent>,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Component {
-    pub(crate) component: Kind,
+pub(crate) struct StoredComponent {
+    pub(crate) component: ModelKind,
 }
 
-impl Document {
+impl StoredModel {
     pub(crate) fn new(
         (name, version): (&str, &str),
-        source: Source,
+        source: EntrySource,
         registrant: Option<&Registrant>,
         updated: &str,
-        kinds: &[Kind],
+        kinds: &[ModelKind],
     ) -> Self {
         let registrant = registrant.map(
-            |it| json!({"name": it.name, "kind": it.kind, "updated_at": updated, "metadata": address(&it.address)}),
+            |registrant| json!({"name": registrant.name, "kind": registrant.kind, "updated_at": updated, "metadata": address(&registrant.address)}),
         );
-        let components = kinds.iter().map(|kind| Component { component: kind.clone() }).collect();
+        let components = kinds.iter().map(|kind| StoredComponent { component: kind.clone() }).collect();
         let model = json!({"version": version});
         let registrant = registrant.unwrap_or_default();
         Self { name: name.into(), model, source, registrant, metadata: Map::new(), components }
@@ -59,12 +59,13 @@ fn address(address: &Address) -> Value {
 }
 
 /// Returns the entries of a registry that come from Meshery's documents.
-pub(crate) fn of_meshery(registry: &Registry) -> Vec<Document> {
+pub(crate) fn of_meshery(registry: &Registry) -> Vec<StoredModel> {
     let mut all = Vec::new();
     for name in registry.names() {
-        for (entry, registrant, _) in registry.entries(&name).filter(|(it, ..)| it.source == Source::Meshery) {
+        for (entry, registrant, _) in registry.entries(&name).filter(|(model, ..)| model.source == EntrySource::Meshery)
+        {
             let mut document =
-                Document::new((&name, &entry.version), entry.source, registrant, &entry.updated, &entry.kinds);
+                StoredModel::new((&name, &entry.version), entry.source, registrant, &entry.updated, &entry.kinds);
             document.metadata.extend(entry.chart.as_ref().map(|chart| ("source_uri".into(), json!(chart.url))));
             document.metadata.extend(entry.is_annotation.then(|| ("isAnnotation".into(), json!(true))));
             all.push(document);
@@ -74,7 +75,7 @@ pub(crate) fn of_meshery(registry: &Registry) -> Vec<Document> {
 }
 
 /// Reads a file that [`write`](fn@write) has written. One that does not exist is empty.
-pub(crate) fn read(path: &Path) -> io::Result<Vec<Document>> {
+pub(crate) fn read(path: &Path) -> io::Result<Vec<StoredModel>> {
     match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         // The parser's message could quote a secret of a foreign file.
@@ -84,13 +85,14 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<Document>> {
 }
 
 /// Returns JSON with a line for each entry.
-pub(crate) fn text(documents: &[Document]) -> String {
-    let lines: Vec<_> = documents.iter().map(|it| serde_json::to_string(it).expect("all keys are strings")).collect();
+pub(crate) fn text(documents: &[StoredModel]) -> String {
+    let lines: Vec<_> =
+        documents.iter().map(|document| serde_json::to_string(document).expect("all keys are strings")).collect();
     format!("[\n{}\n]\n", lines.join(",\n"))
 }
 
 /// Replaces a file, so that a planner reads either version whole, also after a power cut.
-pub(crate) fn write(path: &Path, documents: &[Document]) -> io::Result<()> {
+pub(crate) fn write(path: &Path, documents: &[StoredModel]) -> io::Result<()> {
     // A registry skips names that start with a dot.
     let draft = path.with_file_name(format!(".{}", uuid::Uuid::new_v4()));
     let written = File::create_new(&draft).and_then(|mut file| {

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::meshery::{Conflict, Gathering};
-use super::{FileName, Form, Registry, Values, form};
+use super::{FileName, Form, ModelValues, Registry, form};
 use crate::document::{self, Limits, Map, Node, Text, Value};
 use crate::{archive, encoding};
 
@@ -126,7 +126,8 @@ impl Paths {
 
     fn files(&self) -> Result<Vec<PathBuf>, Error> {
         // Deleting the folder of registrations is the way to forget them.
-        let roots = self.registry.iter().chain(self.registrations.iter().filter(|it| it.try_exists().unwrap_or(true)));
+        let roots =
+            self.registry.iter().chain(self.registrations.iter().filter(|folder| folder.try_exists().unwrap_or(true)));
         let mut all = roots.map(|root| files(root)).collect::<Result<Vec<_>, _>>()?.concat();
         all.sort_unstable();
         all.dedup();
@@ -135,15 +136,18 @@ impl Paths {
 
     /// Callers see this name, and need not know the planner's disk.
     fn name_of(&self, file: &Path) -> FileName {
-        let within =
-            self.roots().find_map(|root| file.strip_prefix(root).ok()).map(Path::as_os_str).filter(|it| !it.is_empty());
+        let within = self
+            .roots()
+            .find_map(|root| file.strip_prefix(root).ok())
+            .map(Path::as_os_str)
+            .filter(|relative_path| !relative_path.is_empty());
         FileName(within.or(file.file_name()).unwrap_or_default().to_string_lossy().into())
     }
 }
 
 pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
     let path = paths.main();
-    let mut entries = Entries::default();
+    let mut entries = LoadedEntries::default();
     let mut skipped = Vec::new();
     if paths.registry.is_none() {
         entries.whole = Form::builtin();
@@ -171,7 +175,7 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
     if skipped.iter().any(|file| file == path) {
         return Err(Error::NoRegistry { path: path.into() });
     }
-    let Entries { whole, files, values, gathering } = entries;
+    let LoadedEntries { whole, files, values, gathering } = entries;
     let registry =
         Registry::from_files(whole, None, &files).map_err(|source| Error::Together { path: path.into(), source })?;
     let registry = gathering.into_registry(registry).map_err(|source| Error::Conflict { path: path.into(), source })?;
@@ -180,15 +184,15 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
 
 /// The entries of the files read so far.
 #[derive(Default)]
-struct Entries {
+struct LoadedEntries {
     whole: Form,
     /// The file of each model of `whole`.
     files: Vec<FileName>,
-    values: Values,
+    values: ModelValues,
     gathering: Gathering,
 }
 
-impl Entries {
+impl LoadedEntries {
     /// Reads the files of an archive. Returns false if none of them is part of a registry.
     fn take_archive(&mut self, file: &Path, documents: &[archive::Entry], in_folder: bool) -> Result<bool, Error> {
         let mut any = false;

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{Address, FileName, Kind, Port, Protocol, Registrant, Source};
+use super::{Address, EntrySource, FileName, ModelKind, Port, Protocol, Registrant};
 use crate::document::{self, Limits, Map, Node, Text, Value};
 use crate::problem::quoted;
 
@@ -50,14 +50,14 @@ pub(crate) struct ExportedModel {
     pub(crate) name: String,
     pub(crate) version: String,
     registrant: Option<Registrant>,
-    kinds: Vec<Kind>,
+    kinds: Vec<ModelKind>,
     registrant_id: String,
     updated: String,
     /// The `source_uri` of the model, and that of a component, as far as they are charts.
     charts: [Option<String>; 2],
     is_annotation: bool,
     /// `None` unless Switchyard has written the document.
-    source: Option<Source>,
+    source: Option<EntrySource>,
     file: FileName,
 }
 
@@ -120,7 +120,7 @@ impl Gathering {
     fn take_registration(&mut self, map: &Map<'_>) -> Result<(), &'static str> {
         let bytes = STANDARD.decode(text(map, &["entity"])).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let bytes = bytes
-            .filter(|it| !it.is_empty())
+            .filter(|entity| !entity.is_empty())
             .ok_or("`entity` must be the definition of a component, as JSON in base64")?;
         let (entity, _) = document::read(Text::new(&bytes), &Limits::default());
         let entity = entity.as_ref().and_then(Node::as_map).ok_or("`entity` does not decode to a JSON object")?;
@@ -159,7 +159,9 @@ impl Gathering {
             updated: updated.into_iter().find(|time| !time.is_empty()).unwrap_or_default(),
             kinds: components.iter().filter_map(|component| kind(component)).collect(),
             charts: [chart(map), components.iter().find_map(|component| chart(component))],
-            source: serde_json::from_value(text(map, &[SOURCE]).into()).ok().filter(|it| *it != Source::Configured),
+            source: serde_json::from_value(text(map, &[SOURCE]).into())
+                .ok()
+                .filter(|source| *source != EntrySource::Configured),
             file: self.file.clone(),
             is_annotation: map
                 .get("metadata")
@@ -175,7 +177,7 @@ pub(crate) fn sender(map: &Map<'_>) -> Option<Registrant> {
 }
 
 /// Reads the component of a registration. Returns `None` if it is disabled or lacks a name.
-pub(crate) fn registered(map: &Map<'_>) -> Result<Option<(ExportedModel, Kind)>, &'static str> {
+pub(crate) fn registered(map: &Map<'_>) -> Result<Option<(ExportedModel, ModelKind)>, &'static str> {
     let mut gathering = Gathering::default();
     gathering.take_registration(map)?;
     Ok(gathering.models.pop().and_then(|mut model| model.kinds.pop().map(|kind| (model, kind))))
@@ -187,14 +189,14 @@ fn model_of<'n, 't>(component: &'n Map<'t>) -> Option<&'n Map<'t>> {
 }
 
 /// Returns the kind of a component, in today's format or that of old adapters.
-fn kind(map: &Map<'_>) -> Option<Kind> {
+fn kind(map: &Map<'_>) -> Option<ModelKind> {
     let (kind, api_version) = match map.get("component") {
         Some(_) => (text(map, &["component", "kind"]), text(map, &["component", "version"])),
         None => (text(map, &["kind"]), text(map, &["apiVersion"])),
     };
     // Old kinds end with the name of their model, as in `Gateway.Istio`.
     let kind = kind.split('.').next().filter(|kind| !kind.is_empty() && !is_off(map))?;
-    Some(Kind { kind: kind.to_owned(), api_version })
+    Some(ModelKind { kind: kind.to_owned(), api_version })
 }
 
 fn is_model(map: &Map<'_>) -> bool {

@@ -15,15 +15,15 @@ use crate::document::{self, Limits, Node, Stream, Text, Value};
 
 /// Values in JSON, by name and version of the model's entry.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub(crate) struct Values(HashMap<String, HashMap<String, Arc<str>>>);
+pub(crate) struct ModelValues(HashMap<String, HashMap<String, Arc<str>>>);
 
-impl fmt::Debug for Values {
+impl fmt::Debug for ModelValues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Values(of {} models)", self.0.len())
     }
 }
 
-impl Values {
+impl ModelValues {
     pub(crate) fn get(&self, model: &str, version: &str) -> Option<&Arc<str>> {
         self.0.get(model)?.get(version)
     }

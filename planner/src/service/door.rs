@@ -73,17 +73,17 @@ impl Service<Request<Body>> for Door {
             let mut server = Grpc::new(Raw)
                 .accept_compressed(CompressionEncoding::Gzip)
                 .max_decoding_message_size(max_message_bytes);
-            Ok(server.server_streaming(Plan { planner }, request).await)
+            Ok(server.server_streaming(PlanCall { planner }, request).await)
         })
     }
 }
 
-/// One call of `Plan`.
-struct Plan {
+/// One call of `PlanCall`.
+struct PlanCall {
     planner: Arc<Planner>,
 }
 
-impl ServerStreamingService<Bytes> for Plan {
+impl ServerStreamingService<Bytes> for PlanCall {
     type Response = PlanResponse;
     type ResponseStream = PlanStream;
     type Future = Pin<Box<dyn Future<Output = Result<tonic::Response<PlanStream>, Status>> + Send>>;

@@ -8,7 +8,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use crate::registry::watch::Shared;
-use crate::registry::{Address, Chart, Model, Registrant, Registry, Source};
+use crate::registry::{Address, Chart, EntrySource, Model, Registrant, Registry};
 
 pub(crate) struct Models(Shared);
 
@@ -38,16 +38,16 @@ fn list(registry: Arc<Registry>, only: &str) -> impl Iterator<Item = ListModelsR
     let default = registry.default_registrant().filter(|_| !is_listed).map(of_registrant);
     names
         .into_iter()
-        .flat_map(move |name| registry.entries(&name).map(|it| entry(&name, it)).collect::<Vec<_>>())
+        .flat_map(move |name| registry.entries(&name).map(|listing| entry(&name, listing)).collect::<Vec<_>>())
         .chain(default)
 }
 
 fn entry(name: &str, (model, registrant, overridden): (&Model, Option<&Registrant>, bool)) -> ListModelsResponse {
     let source = match model.source {
-        Source::Configured => ModelSource::Configured,
-        Source::Meshery => ModelSource::Meshery,
-        Source::Cluster => ModelSource::Cluster,
-        Source::Registration => ModelSource::Registration,
+        EntrySource::Configured => ModelSource::Configured,
+        EntrySource::Meshery => ModelSource::Meshery,
+        EntrySource::Cluster => ModelSource::Cluster,
+        EntrySource::Registration => ModelSource::Registration,
     };
     let chart = |Chart { url, version, namespace }| v1::Chart {
         url: switchyard_proto::presentable(&url),
@@ -62,9 +62,9 @@ fn entry(name: &str, (model, registrant, overridden): (&Model, Option<&Registran
             .kinds
             .iter()
             .cloned()
-            .map(|it| v1::ComponentKind { kind: it.kind, api_version: it.api_version })
+            .map(|kind| v1::ComponentKind { kind: kind.kind, api_version: kind.api_version })
             .collect(),
-        chart: model.chart.clone().filter(|it| !it.url.is_empty()).map(chart),
+        chart: model.chart.clone().filter(|chart| !chart.url.is_empty()).map(chart),
         is_annotation: model.is_annotation,
         source: source.into(),
         file: model.file.0.to_string(),

@@ -38,7 +38,7 @@ pub(super) struct Refused {
 }
 
 /// Clusters that get the same plan.
-struct Group {
+struct PlanGroup {
     clusters: Vec<String>,
     variant: Variant,
 }
@@ -77,7 +77,7 @@ impl Planning<'_> {
         }
         let groups = members.into_iter().map(|clusters| {
             let fleet = fleet.clone().map(|fleet| (fleet, clusters[0].clone()));
-            Group { clusters, variant: Variant { common: common.clone(), fleet } }
+            PlanGroup { clusters, variant: Variant { common: common.clone(), fleet } }
         });
         let deploys = matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
         let strategy = if deploys { fleet.as_ref().and_then(|fleet| fleet.strategy(&request.clusters)) } else { None };
@@ -108,8 +108,12 @@ impl Planning<'_> {
         Ok((Arc::new(fleet), groups))
     }
 
-    fn separate_plan(&self, request: &PlanRequest, Group { clusters, variant }: Group) -> Result<Parts, Refused> {
-        let before = self.budget.mark();
+    fn separate_plan(
+        &self,
+        request: &PlanRequest,
+        PlanGroup { clusters, variant }: PlanGroup,
+    ) -> Result<Parts, Refused> {
+        let before = self.budget.checkpoint();
         let mut intake = self.intake(convert::on_clusters(request, clusters))?;
         intake.variant = Some(variant);
         let parts = self.sendable(self.plan(intake)?)?;
@@ -126,14 +130,14 @@ impl Planning<'_> {
         &self,
         mut request: PlanRequest,
         files: Option<&FilesByCluster>,
-        groups: Vec<Group>,
+        groups: Vec<PlanGroup>,
     ) -> Result<Parts, Refused> {
         // Copied for each group, the clusters would make the time grow with the square of their number.
         let clusters = std::mem::take(&mut request.clusters);
         let is_one_group = groups.len() == 1;
         let mut merge = Merge::new(clusters.clone());
         for group in groups {
-            let before = self.budget.mark();
+            let before = self.budget.checkpoint();
             let mut of_group = request.clone();
             // Placements may name the clusters of other groups.
             of_group.clusters.clone_from(if request.placements.is_empty() { &group.clusters } else { &clusters });

@@ -90,7 +90,7 @@ pub(crate) fn table(table: &str) -> BTreeMap<&str, (&str, String)> {
 
 /// Compares the planner's answers to the designs of a folder with a table. `SWITCHYARD_CORPUS_WRITE=<file>` writes the
 /// current answers to a file in the same format.
-pub(crate) fn assert_answers(folder: &Path, expected: &str) {
+pub(crate) fn assert_responses(folder: &Path, expected: &str) {
     let table = table(expected);
     let mut wrong = String::new();
     let mut written = String::new();

@@ -69,7 +69,7 @@ fn many(count: usize, piece: impl Fn(usize) -> String) -> String {
 pub(crate) fn cases() -> Vec<Case> {
     let mut all = expansion();
     all.extend(order());
-    all.extend(answers());
+    all.extend(large_responses());
     all.extend(quadratic());
     all.extend(texts());
     all.extend(messages());
@@ -110,7 +110,7 @@ fn expansion() -> Vec<Case> {
 
 /// 243: undeclared order, and cycles.
 fn order() -> Vec<Case> {
-    let definition = |number: usize| {
+    let crd = |number: usize| {
         let spec = "{\"group\":\"ex.io\",\"names\":{\"kind\":\"Widget\"}}";
         let name = format!("w{number}.ex.io");
         let more = format!(",\"configuration\":{{\"spec\":{spec}}}");
@@ -120,7 +120,7 @@ fn order() -> Vec<Case> {
     vec![
         case("243: 4,000 definitions of one kind and as many objects", Planned, move || {
             let objects = (0..4_000).map(|number| object(&format!("o{number}"), "ex.io/v1", "Widget", ""));
-            components((0..4_000).map(definition).chain(objects))
+            components((0..4_000).map(crd).chain(objects))
         }),
         case("243: 4,000 twins of a namespace and as many Pods", Refused(DESIGN, "same Kubernetes object"), || {
             let different = |number| format!(",\"configuration\":{{\"n\":{number}}}");
@@ -151,7 +151,7 @@ fn order() -> Vec<Case> {
 }
 
 /// 244: responses that are larger than the request.
-fn answers() -> Vec<Case> {
+fn large_responses() -> Vec<Case> {
     let clusters = |clusters: usize, pods: usize| {
         let clusters = (0..clusters).map(|number| format!("c{number}")).collect();
         let text = components((0..pods).map(|number| pod(&format!("p{number}"), "")));

@@ -24,17 +24,17 @@ fn corpus() -> PathBuf {
 #[test]
 #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn every_design_gives_what_the_table_says() {
-    designs::assert_answers(&corpus(), TABLE);
+    designs::assert_responses(&corpus(), TABLE);
 }
 
 #[test]
 #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
-fn the_same_design_gives_the_same_answer_again() {
+fn the_same_design_gives_the_same_response_again() {
     let corpus = corpus();
     for file in files(&corpus) {
         let text = fs::read_to_string(&file).unwrap();
-        let answer = || planned(&text, &everything_direct(), Operation::Deploy);
-        assert_eq!(answer(), answer(), "{}", name(&file));
+        let response = || planned(&text, &everything_direct(), Operation::Deploy);
+        assert_eq!(response(), response(), "{}", name(&file));
     }
 }
 
@@ -86,9 +86,9 @@ fn no_plan_and_no_problem_holds_what_registrants_carry() {
         for registry in [&everything_direct(), &adapters] {
             let planned = planned(&text, registry, Operation::Deploy);
             let payloads = planned.iter().flat_map(|plan| &plan.steps).map(|step| step.payload.0.as_str());
-            let answer = format!("{planned:?} {}", payloads.collect::<String>());
-            assert!(!answer.contains("192.0.2.10"), "{}", name(&file));
-            assert!(!answer.contains("client-key-data"), "{}", name(&file));
+            let response = format!("{planned:?} {}", payloads.collect::<String>());
+            assert!(!response.contains("192.0.2.10"), "{}", name(&file));
+            assert!(!response.contains("client-key-data"), "{}", name(&file));
         }
     }
     assert!(with_kubeconfigs >= 8, "found only {with_kubeconfigs} designs with kubeconfigs");

@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn planner(flags: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_switchyard-planner"));
@@ -33,7 +33,7 @@ async fn registrant(mut command: Command) -> String {
             }
         }
     };
-    let address = timeout(PATIENCE, address).await.unwrap();
+    let address = timeout(TIMEOUT, address).await.unwrap();
     let mut client = PlannerServiceClient::connect(format!("http://{}", address.trim())).await.unwrap();
     let request = of_text(design([of_model(component("a"), "unlisted")]));
     let mut parts = client.plan(request).await.unwrap().into_inner();
@@ -68,7 +68,7 @@ async fn an_unknown_or_ambiguous_name_ends_the_program() {
         (&["--default-registrant", "mseh", "--registry", path], "use one of \"kubernetes\", \"mesh\""),
         (&["--default-registrant", "mesh", "--registry", path], "different addresses"),
     ] {
-        let output = timeout(PATIENCE, planner(flags).output()).await.unwrap().unwrap();
+        let output = timeout(TIMEOUT, planner(flags).output()).await.unwrap().unwrap();
         let text = String::from_utf8(output.stderr).unwrap();
         assert!(output.status.code() == Some(2) && text.contains(part), "{text}");
     }
@@ -80,5 +80,5 @@ async fn a_registry_without_models_is_logged() {
     let mut running = planner(&["--registry", folder.path().to_str().unwrap()]).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(running.stderr.take().unwrap()).lines();
     let warned = async { while !lines.next_line().await.unwrap().unwrap().contains("the registry has no models") {} };
-    timeout(PATIENCE, warned).await.unwrap();
+    timeout(TIMEOUT, warned).await.unwrap();
 }

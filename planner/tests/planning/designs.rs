@@ -20,7 +20,7 @@ fn folder() -> PathBuf {
 /// S6 among others.
 #[test]
 fn every_oddity_gives_what_the_table_says() {
-    designs::assert_answers(&folder(), TABLE);
+    designs::assert_responses(&folder(), TABLE);
 }
 
 #[test]
@@ -28,8 +28,8 @@ fn nothing_that_a_registrant_carries_comes_out() {
     for file in files(&folder()) {
         let planned = planned(&fs::read_to_string(&file).unwrap(), &everything_direct(), Operation::Deploy);
         let payloads = planned.iter().flat_map(|plan| &plan.steps).map(|step| step.payload.0.as_str());
-        let answer = format!("{planned:?} {}", payloads.collect::<String>());
-        assert!(!answer.contains("192.0.2.10") && !answer.contains("client-key-data"), "{}", file.display());
+        let response = format!("{planned:?} {}", payloads.collect::<String>());
+        assert!(!response.contains("192.0.2.10") && !response.contains("client-key-data"), "{}", file.display());
     }
 }
 

@@ -269,7 +269,7 @@ async fn hooks_follow_each_other_around_the_other_objects() {
             format!(
                 "{}:{kind:.3}/{name}{}",
                 step.wave,
-                step.hook_events.iter().map(|it| format!("@{it}")).collect::<String>()
+                step.hook_events.iter().map(|event| format!("@{event}")).collect::<String>()
             )
         };
         steps.iter().map(step).collect::<Vec<_>>().join(" ")
@@ -603,14 +603,18 @@ async fn built_in_kinds_are_checked_against_their_schemas_on_request() {
         ("VALUE_SUSPICIOUS :15", "removed in Kubernetes 1.25; use policy/v1"),
         ("VALUE_SUSPICIOUS :19", "did you mean `Deployment`?"),
     ] {
-        assert!(found.iter().any(|it| it.starts_with(start) && it.contains(part)), "{start} {part}: {found:#?}");
+        assert!(found.iter().any(|line| line.starts_with(start) && line.contains(part)), "{start} {part}: {found:#?}");
     }
-    assert!(found.iter().all(|it| !it.contains("anything") && !it.contains("limits")), "{found:#?}");
+    assert!(found.iter().all(|line| !line.contains("anything") && !line.contains("limits")), "{found:#?}");
 
     let strict = problems(&mut server, PlanRequest { check_schemas: true, strict: true, ..named(&text) }).await;
     assert_eq!(strict.len(), 5, "{strict:#?}");
     let (unchecked, _) = server.planned(named(&text)).await;
-    assert!(unchecked.warnings.iter().all(|it| !it.message.contains("imagePul")), "{:#?}", unchecked.warnings);
+    assert!(
+        unchecked.warnings.iter().all(|warning| !warning.message.contains("imagePul")),
+        "{:#?}",
+        unchecked.warnings
+    );
     server.stop().await;
 }
 
@@ -623,7 +627,7 @@ async fn custom_resources_are_checked_against_the_crd_in_the_input() {
     }});
     let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
     let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": schema}]);
-    let definition = object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "widgets.example.org", "")
+    let crd = object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "widgets.example.org", "")
         + &format!(
             "spec: {}\n",
             json!({"group": "example.org", "scope": "Namespaced", "names": {"kind": "Widget", "plural": "widgets"}, "versions": versions})
@@ -636,7 +640,7 @@ async fn custom_resources_are_checked_against_the_crd_in_the_input() {
         ("v2", "{size: 1}", Some("does not serve \"v2\"; it serves \"v1\"")),
     ] {
         let widget = object(&format!("example.org/{version}"), "Widget", "w", "") + &format!("spec: {spec}\n");
-        let found = schema_warnings(&mut server, &(widget + &definition)).await;
+        let found = schema_warnings(&mut server, &(widget + &crd)).await;
         assert_are(&found, &Vec::from_iter(wanted.map(|part| ("", part))));
         assert!(!found.concat().contains("canary"));
     }

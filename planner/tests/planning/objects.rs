@@ -268,8 +268,8 @@ fn what_registrants_carry_goes_nowhere() {
     component["configuration"] = json!({"data": {"stolen": "$(#ref.components.0.model.registrant.metadata.server)"}});
     let text = design([component.clone()]);
     for own in [registry(&[("istio", Some(("adapter", 1)))]), registry(&[("istio", None)])] {
-        let answer = format!("{:?}", with(&own, &text));
-        assert!(answer.contains("UnresolvedReference") && !answer.contains("canary"), "{answer}");
+        let response = format!("{:?}", with(&own, &text));
+        assert!(response.contains("UnresolvedReference") && !response.contains("canary"), "{response}");
         component["configuration"] = json!({});
         let plan = with(&own, &design([component.clone()])).unwrap();
         assert!(!format!("{plan:?} {}", plan.steps[0].payload.0).contains("canary"));
@@ -289,8 +289,11 @@ fn no_problem_shows_a_value_of_the_configuration() {
         configured(component("v"), json!("canary")),
         configured(component("w"), json!({"x": "canary $(#ref.nowhere) canary"})),
     ]);
-    let answer = format!("{:?}", try_plan(&text));
-    assert!(answer.contains("WrongType") && answer.contains("DuplicateKey") && !answer.contains("canary"), "{answer}");
+    let response = format!("{:?}", try_plan(&text));
+    assert!(
+        response.contains("WrongType") && response.contains("DuplicateKey") && !response.contains("canary"),
+        "{response}"
+    );
     for broken in [
         "{\"components\": [{\"configuration\": {\"password\": \"canary\" \"canary\"}}]}",
         "components:\n- configuration:\n    password: *canary\n",
@@ -298,13 +301,13 @@ fn no_problem_shows_a_value_of_the_configuration() {
         "components:\n- configuration:\n    password: canary: canary\n",
         "components:\n- configuration:\n    password: [canary}\n",
     ] {
-        let answer = format!("{:?}", problems(broken));
-        assert!(!answer.contains("canary"), "{answer}");
+        let response = format!("{:?}", problems(broken));
+        assert!(!response.contains("canary"), "{response}");
     }
 }
 
 #[test]
-fn an_adapter_gets_the_component_with_marks() {
+fn an_adapter_gets_the_component_with_ownership_metadata() {
     let mut component = of_model(kind(component("mesh"), "", "IstioMesh"), "istio");
     component["styles"] = json!({"primaryColor": "#fff"});
     component["configuration"] = json!({"pro file": "demo", "metadata": {"namespace": "istio-system"}});
@@ -663,10 +666,10 @@ fn copies_for_an_adapter_become_one_step_too() {
 
 #[test]
 fn a_kind_that_the_design_defines_without_namespaces_has_none() {
-    let definition = |scope: &str| {
+    let crd = |scope: &str| {
         let spec = json!({"group": "ex.io", "scope": scope, "names": {"kind": "Widget", "plural": "widgets"}});
-        let definition = configured(component("widgets.ex.io"), json!({"spec": spec}));
-        kind(definition, "apiextensions.k8s.io/v1", "CustomResourceDefinition")
+        let crd = configured(component("widgets.ex.io"), json!({"spec": spec}));
+        kind(crd, "apiextensions.k8s.io/v1", "CustomResourceDefinition")
     };
     let widget = |id: &str, namespace: &str| {
         let metadata = json!({"metadata": {"namespace": namespace}, "spec": namespace});
@@ -674,7 +677,7 @@ fn a_kind_that_the_design_defines_without_namespaces_has_none() {
         widget["id"] = json!(id);
         widget
     };
-    let text = |scope| design([widget("a", "x"), widget("b", "y"), definition(scope)]);
+    let text = |scope| design([widget("a", "x"), widget("b", "y"), crd(scope)]);
     assert_eq!(refused_for(&text("Cluster")), ["DUPLICATE_OBJECT components[1].displayName"]);
     assert_eq!(plan(&text("Namespaced")).steps.len(), 3);
 }
@@ -731,7 +734,7 @@ fn keys_that_lose_their_spaces_are_named() {
 }
 
 #[test]
-fn json_with_a_mistake_that_is_yaml_is_doubted_with_the_place() {
+fn json_with_a_mistake_that_is_yaml_gets_a_warning_with_the_place() {
     let text = design([configured(component("a"), json!({"spec": {"replicas": 3, "paused": true}}))]);
     let plan = plan(&text.replace("3,", "3 "));
     assert_eq!(warned(&plan), ["VALUE_SUSPICIOUS components[0].configuration.spec"]);

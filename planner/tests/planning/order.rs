@@ -65,7 +65,11 @@ fn long_lists_are_cut_and_say_by_how_much() {
             twin
         });
         let all: Vec<_> = twins.chain([dependent("api", &["db"])]).collect();
-        problems(&design(all)).iter().map(|it| it.message.clone()).find(|it| it.contains("have that name")).unwrap()
+        problems(&design(all))
+            .iter()
+            .map(|problem| problem.message.clone())
+            .find(|message| message.contains("have that name"))
+            .unwrap()
     };
     assert!(ambiguous(5).contains("id-4; give"), "{}", ambiguous(5));
     assert!(ambiguous(7).contains("id-4 and 2 more; give"), "{}", ambiguous(7));
@@ -194,7 +198,7 @@ fn places_are_those_of_yaml_as_well() {
 }
 
 #[test]
-fn namespaces_and_definitions_come_first_unless_declared() {
+fn namespaces_and_crds_come_first_unless_declared() {
     let crd = configured(
         kind(component("widgets.example.com"), "apiextensions.k8s.io/v1", "CustomResourceDefinition"),
         json!({"spec": {"group": "example.com", "names": {"kind": "Widget"}}}),
@@ -277,11 +281,11 @@ fn a_chain_of_100_000_components_is_planned_on_a_small_stack() {
 
 #[test]
 fn of_several_that_define_one_kind_the_first_decides_order() {
-    let definition = |name: &str| {
+    let crd = |name: &str| {
         let spec = json!({"spec": {"group": "ex.io", "names": {"kind": "Widget"}}});
         configured(kind(component(name), "apiextensions.k8s.io/v1", "CustomResourceDefinition"), spec)
     };
     let widget = kind(component("w"), "ex.io/v1", "Widget");
-    let plan = plan(&design([definition("b"), definition("a"), widget]));
+    let plan = plan(&design([crd("b"), crd("a"), widget]));
     assert_eq!(edges(&plan), ["b", "a", "w ~ b"]);
 }

@@ -92,7 +92,7 @@ fn every_wrong_entry_is_reported_at_once_and_with_the_problems_of_the_design() {
     };
     let refused = plan_of(&text, Operation::Deploy, selection.clone()).unwrap_err();
     let Refusal::Design { problems, .. } = refused else { panic!("{refused}") };
-    let found: Vec<_> = problems.iter().map(|it| format!("{} {}", it.kind, it.field)).collect();
+    let found: Vec<_> = problems.iter().map(|problem| format!("{} {}", problem.kind, problem.field)).collect();
     let wanted = ["only[0]", "except[0]", "placements[0].components[1]", "placements[1].components[0]"];
     assert_eq!(found, wanted.map(|field| format!("SELECTION_INVALID {field}")));
     assert!(problems[0].message.ends_with("did you mean \"db\"?"), "{}", problems[0].message);

@@ -172,7 +172,7 @@ async fn every_problem_comes_as_a_part_if_that_is_asked_for() {
     let (found, status) = problems(&mut server, request).await;
     assert_eq!(reason_of(&status), Some(Reason::RegistrantAddressInvalid));
     assert_eq!(
-        found.iter().map(|it| (it.code.as_str(), it.field.as_str())).collect::<Vec<_>>(),
+        found.iter().map(|problem| (problem.code.as_str(), problem.field.as_str())).collect::<Vec<_>>(),
         [("REGISTRANT_ADDRESS_INVALID", "istio")]
     );
     // A valid design is planned as without the option.
@@ -425,8 +425,8 @@ async fn the_planner_says_that_it_is_healthy() {
     let channel = tonic::transport::Channel::from_shared(server.address.clone()).unwrap().connect().await.unwrap();
     let mut health = tonic_health::pb::health_client::HealthClient::new(channel);
     let request = tonic_health::pb::HealthCheckRequest { service: "switchyard.v1.PlannerService".into() };
-    let answer = health.check(request).await.unwrap().into_inner();
-    assert_eq!(answer.status(), tonic_health::pb::health_check_response::ServingStatus::Serving);
+    let response = health.check(request).await.unwrap().into_inner();
+    assert_eq!(response.status(), tonic_health::pb::health_check_response::ServingStatus::Serving);
     server.stop().await;
 }
 

@@ -29,7 +29,7 @@ pub(super) struct Sorted {
     pub(super) dropped: Vec<(usize, usize)>,
 }
 
-pub(super) enum Failure {
+pub(super) enum OrderFailure {
     /// Each step depends on the next, and the last on the first.
     Cycle(Vec<usize>),
     Tangled,
@@ -73,7 +73,7 @@ impl Order {
     }
 
     /// Sorts the steps, and drops one inferred edge of each cycle.
-    pub(super) fn sort(&mut self) -> Result<Sorted, Failure> {
+    pub(super) fn sort(&mut self) -> Result<Sorted, OrderFailure> {
         let mut sorting = self.sorting();
         let mut dropped = Vec::new();
         for step in 0..self.before.len() {
@@ -83,7 +83,7 @@ impl Order {
                 let on_cycle = cycle.iter().copied().zip(cycle.iter().copied().cycle().skip(1));
                 // Steps are numbered in the order of the first plan that has them, so this edge goes against that order most.
                 let inferred = on_cycle.filter(|edge| self.edges[edge] == Edge::RunsAfter).min();
-                let Some((later, earlier)) = inferred else { return Err(Failure::Cycle(cycle)) };
+                let Some((later, earlier)) = inferred else { return Err(OrderFailure::Cycle(cycle)) };
                 self.edges.remove(&(later, earlier));
                 dropped.push((later, earlier));
                 sorting.release(later);
@@ -119,7 +119,7 @@ impl Order {
     }
 
     /// Returns a cycle that keeps a step from being placed. Each waiting step waits for another, so going back leads to one.
-    fn cycle_before(&self, mut step: usize, sorting: &mut Sorting) -> Result<Vec<usize>, Failure> {
+    fn cycle_before(&self, mut step: usize, sorting: &mut Sorting) -> Result<Vec<usize>, OrderFailure> {
         let mut path = Vec::new();
         let mut depths = HashMap::new();
         loop {
@@ -132,7 +132,7 @@ impl Order {
                 |earlier: &&usize| sorting.waiting[**earlier] > 0 && self.edges.contains_key(&(step, **earlier));
             match self.before[step].iter().find(is_awaited) {
                 Some(&earlier) if sorting.visited <= MOST_VISITED => step = earlier,
-                _ => return Err(Failure::Tangled),
+                _ => return Err(OrderFailure::Tangled),
             }
         }
     }

@@ -31,51 +31,54 @@ const WAITING: usize = 1024;
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Digest of what is reviewed, so that the cache holds no tokens.
-pub(super) type Key = [u8; 32];
+pub(super) type ReviewCacheKey = [u8; 32];
 
-pub(super) fn key(subject: &[u8]) -> Key {
-    let mut key = Key::default();
+pub(super) fn key(subject: &[u8]) -> ReviewCacheKey {
+    let mut key = ReviewCacheKey::default();
     key.copy_from_slice(digest(&SHA256, subject).as_ref());
     key
 }
 
 /// Result of a review: `Some` is a grant, `None` a denial. Errors are not cached.
-type Answer<T> = Result<Option<T>, Error>;
+type ReviewResult<T> = Result<Option<T>, Error>;
 
 pub(super) struct Cache<T> {
     lifetime: Duration,
     renewals: Semaphore,
     unknown: Semaphore,
-    state: Mutex<State<T>>,
+    state: Mutex<ReviewCacheState<T>>,
 }
 
-struct State<T> {
+struct ReviewCacheState<T> {
     /// Expired grants stay, only to recognise renewals.
     grants: Entries<T>,
     denials: Entries<()>,
-    pending: HashMap<Key, Shared<BoxFuture<'static, Answer<T>>>>,
+    pending: HashMap<ReviewCacheKey, Shared<BoxFuture<'static, ReviewResult<T>>>>,
 }
 
 impl<T: Clone + Send + Sync + 'static> Cache<T> {
     pub(super) fn new(lifetime: Duration) -> Arc<Self> {
-        let state =
-            State { grants: Entries(HashMap::new()), denials: Entries(HashMap::new()), pending: HashMap::new() };
+        let state = ReviewCacheState {
+            grants: Entries(HashMap::new()),
+            denials: Entries(HashMap::new()),
+            pending: HashMap::new(),
+        };
         let renewals = Semaphore::new(REQUESTS);
         let unknown = Semaphore::new(REQUESTS);
         Arc::new(Self { lifetime, renewals, unknown, state: Mutex::new(state) })
     }
 
     /// Reports whether the last answer was a denial, and is as young as a grant would have to be.
-    pub(super) fn was_denied(&self, key: &Key) -> bool {
+    pub(super) fn was_denied(&self, key: &ReviewCacheKey) -> bool {
         self.state().denials.younger_than(self.lifetime, key).is_some()
     }
 
     /// Returns the cached answer, that of the review in progress for the same key, or that of `review`.
     pub(super) async fn get(
         self: &Arc<Self>,
-        key: Key,
-        review: impl Future<Output = Answer<T>> + Send + 'static,
-    ) -> Answer<T> {
+        key: ReviewCacheKey,
+        review: impl Future<Output = ReviewResult<T>> + Send + 'static,
+    ) -> ReviewResult<T> {
         let pending = {
             let mut state = self.state();
             if let Some(grant) = state.grants.younger_than(self.lifetime, &key) {
@@ -98,20 +101,25 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         pending.await
     }
 
-    async fn review(self: Arc<Self>, key: Key, renewal: bool, review: BoxFuture<'static, Answer<T>>) -> Answer<T> {
+    async fn review(
+        self: Arc<Self>,
+        key: ReviewCacheKey,
+        renewal: bool,
+        review: BoxFuture<'static, ReviewResult<T>>,
+    ) -> ReviewResult<T> {
         // The age of an answer counts from the question: a right can be revoked while the answer is on its way.
         let asked = Instant::now();
         let queue = if renewal { &self.renewals } else { &self.unknown };
-        let answer = timeout(TIME_LIMIT, async {
+        let response = timeout(TIME_LIMIT, async {
             let _permit = queue.acquire().await;
             AssertUnwindSafe(review).catch_unwind().await.unwrap_or_else(|_| Err(interrupted()))
         });
         let late = |_| Err(Error::Unavailable(format!("the auth cluster did not answer within {TIME_LIMIT:?}")));
-        let answer = answer.await.unwrap_or_else(late);
-        crate::metrics::reviewed(1, answer.is_ok());
+        let response = response.await.unwrap_or_else(late);
+        crate::metrics::reviewed(1, response.is_ok());
         let mut state = self.state();
         state.pending.remove(&key);
-        match &answer {
+        match &response {
             Ok(Some(grant)) => {
                 state.denials.0.remove(&key);
                 state.grants.insert(key, asked, grant.clone());
@@ -122,10 +130,10 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
             }
             Err(_) => {}
         }
-        answer
+        response
     }
 
-    fn state(&self) -> MutexGuard<'_, State<T>> {
+    fn state(&self) -> MutexGuard<'_, ReviewCacheState<T>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -135,14 +143,14 @@ fn interrupted() -> Error {
 }
 
 /// At most [`ENTRIES`] values, each with the time of its review.
-struct Entries<T>(HashMap<Key, (Instant, T)>);
+struct Entries<T>(HashMap<ReviewCacheKey, (Instant, T)>);
 
 impl<T> Entries<T> {
-    fn younger_than(&self, age: Duration, key: &Key) -> Option<&T> {
+    fn younger_than(&self, age: Duration, key: &ReviewCacheKey) -> Option<&T> {
         self.0.get(key).filter(|(asked, _)| asked.elapsed() < age).map(|(_, value)| value)
     }
 
-    fn insert(&mut self, key: Key, asked: Instant, value: T) {
+    fn insert(&mut self, key: ReviewCacheKey, asked: Instant, value: T) {
         if self.0.len() >= ENTRIES {
             // The older half goes at once, so that this pass is rare.
             let mut times: Vec<_> = self.0.values().map(|(asked, _)| *asked).collect();
@@ -161,7 +169,7 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    fn numbered(number: usize) -> Key {
+    fn numbered(number: usize) -> ReviewCacheKey {
         key(&number.to_be_bytes())
     }
 

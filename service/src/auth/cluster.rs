@@ -17,12 +17,12 @@ use super::{Error, Identity, Permission, client::Client, token::Token};
 const RESPONSE_BYTES: usize = 1 << 20;
 
 #[derive(Clone)]
-pub(super) struct Cluster {
+pub(super) struct AuthCluster {
     client: Arc<Client>,
     audiences: Arc<[String]>,
 }
 
-impl Cluster {
+impl AuthCluster {
     /// Creates the client, or returns why the context cannot be used.
     pub(super) async fn new(context: &str, kubeconfig: Option<&Path>, audiences: &[String]) -> Result<Self, String> {
         Ok(Self { client: Arc::new(Client::new(context, kubeconfig).await?), audiences: audiences.into() })
@@ -33,7 +33,7 @@ impl Cluster {
         let review = json!({
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenReview",
-            "spec": {"token": token.expose(), "audiences": Some(&*self.audiences).filter(|it| !it.is_empty())},
+            "spec": {"token": token.expose(), "audiences": Some(&*self.audiences).filter(|audiences| !audiences.is_empty())},
         });
         let status = self.create("authentication.k8s.io", "tokenreviews", review.to_string().into_bytes()).await?;
         Ok(user_of(status, &self.audiences))
@@ -89,7 +89,7 @@ pub(super) fn access_review(caller: &Identity, permission: &Permission) -> Vec<u
 
 fn user_of(status: TokenReviewStatus, audiences: &[String]) -> Option<Identity> {
     // An authenticator that does not know audiences accepts a token without confirming any.
-    let for_us = audiences.is_empty() || status.audiences.iter().flatten().any(|it| audiences.contains(it));
+    let for_us = audiences.is_empty() || status.audiences.iter().flatten().any(|audience| audiences.contains(audience));
     let user = status.user.filter(|_| for_us && status.authenticated == Some(true))?;
     let identity = Identity {
         name: user.username?,

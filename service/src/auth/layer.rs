@@ -16,7 +16,7 @@ use super::{Auth, Identity, certificate::ClientCertificate, log_denial, token::T
 use crate::{
     attributes,
     connection::{HEADERS, after},
-    guard::{Watch, late},
+    guard::{GuardState, late},
     rpc,
     status::{self, ExtendedReason, Refusal, capped, extended_refusal},
     tls::PeerCertificate,
@@ -28,7 +28,7 @@ const HEALTH: &str = tonic_health::pb::health_server::SERVICE_NAME;
 
 /// Without an [`Auth`], the layer passes every call on unchanged.
 #[derive(Debug, Clone)]
-pub(crate) struct AuthLayer(pub(crate) Option<Auth>, pub(crate) Arc<Watch>);
+pub(crate) struct AuthLayer(pub(crate) Option<Auth>, pub(crate) Arc<GuardState>);
 
 impl<S> Layer<S> for AuthLayer {
     type Service = Authenticate<S>;
@@ -42,7 +42,7 @@ impl<S> Layer<S> for AuthLayer {
 pub(crate) struct Authenticate<S> {
     inner: S,
     auth: Option<Arc<Auth>>,
-    watch: Arc<Watch>,
+    watch: Arc<GuardState>,
 }
 
 impl<S> Service<Request<Body>> for Authenticate<S>
@@ -63,7 +63,8 @@ where
         let Some(auth) = self.auth.clone() else { return Either::Left(self.inner.call(request)) };
         let token = Token::take(request.headers_mut());
         // The connection accepts larger headers only for the sake of the token.
-        if size(request.headers()) + request.uri().path_and_query().map_or(0, |it| it.as_str().len()) > HEADERS as usize
+        if size(request.headers()) + request.uri().path_and_query().map_or(0, |path| path.as_str().len())
+            > HEADERS as usize
         {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;

@@ -27,8 +27,9 @@ pub struct Proxy {
 impl Proxy {
     /// Returns the proxy for `server`: that of `proxy-url`, or else that of the environment. The error does not quote the URL.
     pub fn of(server: &Uri, proxy_url: Option<&str>) -> Result<Option<Self>, String> {
-        let variable =
-            |names: [&str; 2]| names.into_iter().find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));
+        let variable = |names: [&str; 2]| {
+            names.into_iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+        };
         let no_proxy = variable(["NO_PROXY", "no_proxy"]).unwrap_or_default();
         let (source, url) = match (proxy_url.filter(|url| !url.is_empty()), variable(["HTTPS_PROXY", "https_proxy"])) {
             (Some(url), _) => ("`proxy-url`", url.to_owned()),

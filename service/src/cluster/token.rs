@@ -19,10 +19,10 @@ const REREAD: Duration = Duration::from_secs(10);
 
 /// Adds a token to requests, if there is one.
 #[derive(Clone, Default)]
-pub struct Bearer(Option<Source>);
+pub struct Bearer(Option<TokenSource>);
 
 #[derive(Clone)]
-enum Source {
+enum TokenSource {
     Inline(HeaderValue),
     /// With its last usable content, and when it was last read.
     File(Arc<(PathBuf, Mutex<(HeaderValue, Instant)>)>),
@@ -38,12 +38,12 @@ pub fn credentials(config: &kube::Config) -> Result<(Bearer, Option<AuthLayer>),
     }
 }
 
-fn source(user: &AuthInfo) -> Result<Option<Source>, AuthError> {
+fn source(user: &AuthInfo) -> Result<Option<TokenSource>, AuthError> {
     match (&user.token, user.token_file.as_ref().map(PathBuf::from)) {
-        (Some(token), _) => Ok(Some(Source::Inline(header(token.expose_secret())?))),
+        (Some(token), _) => Ok(Some(TokenSource::Inline(header(token.expose_secret())?))),
         (None, Some(path)) => {
             let last = Mutex::new((read(&path)?, Instant::now()));
-            Ok(Some(Source::File(Arc::new((path, last)))))
+            Ok(Some(TokenSource::File(Arc::new((path, last)))))
         }
         (None, None) => Ok(None),
     }
@@ -69,8 +69,8 @@ impl Bearer {
     pub fn add_to<B>(&self, mut request: Request<B>) -> Request<B> {
         let value = match &self.0 {
             None => return request,
-            Some(Source::Inline(value)) => value.clone(),
-            Some(Source::File(file)) => {
+            Some(TokenSource::Inline(value)) => value.clone(),
+            Some(TokenSource::File(file)) => {
                 let mut last = file.1.lock().expect("nothing panics while it holds the lock");
                 if last.1.elapsed() >= REREAD {
                     *last = (read(&file.0).unwrap_or_else(|_| last.0.clone()), Instant::now());

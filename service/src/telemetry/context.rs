@@ -27,7 +27,7 @@ pub fn set_parent_from_metadata(span: &Span, metadata: &MetadataMap) {
 /// export spans, the trace is marked as not sampled: a planner that does not export spans cannot decide that for
 /// others.
 pub fn set_parent_from_plan(span: &Span, traceparent: &str) {
-    let traceparent = if super::exports() { Cow::Borrowed(traceparent) } else { marked(traceparent, "00") };
+    let traceparent = if super::exports() { Cow::Borrowed(traceparent) } else { with_flags(traceparent, "00") };
     let mut headers = HeaderMap::with_capacity(1);
     if let Ok(value) = HeaderValue::from_str(&traceparent) {
         headers.insert(HeaderName::from_static(TRACEPARENT), value);
@@ -41,11 +41,11 @@ pub fn set_parent_from_plan(span: &Span, traceparent: &str) {
 pub fn traceparent_for_plan(metadata: &MetadataMap) -> Option<String> {
     let traceparent = traceparent_of(&Span::current())?;
     let decided = super::exports() || parent(metadata.as_ref()).is_some();
-    Some(if decided { traceparent } else { marked(&traceparent, "01").into_owned() })
+    Some(if decided { traceparent } else { with_flags(&traceparent, "01").into_owned() })
 }
 
 /// Replaces the flags of a `traceparent`. Returns a malformed one unchanged.
-fn marked<'a>(traceparent: &'a str, flags: &str) -> Cow<'a, str> {
+fn with_flags<'a>(traceparent: &'a str, flags: &str) -> Cow<'a, str> {
     match traceparent.rsplit_once('-') {
         Some((rest, _)) if is_well_formed(traceparent) => format!("{rest}-{flags}").into(),
         _ => traceparent.into(),
@@ -177,14 +177,14 @@ impl Extractor for HeadersRead<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::{is_well_formed, marked};
+    use super::{is_well_formed, with_flags};
 
     #[test]
-    fn only_flags_are_marked() {
+    fn only_flags_are_replaced() {
         let traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-        assert_eq!(marked(traceparent, "00"), "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00");
+        assert_eq!(with_flags(traceparent, "00"), "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00");
         for odd in ["", "nonsense", "00-1-1-01"] {
-            assert_eq!(marked(odd, "00"), odd);
+            assert_eq!(with_flags(odd, "00"), odd);
         }
     }
 

@@ -90,7 +90,7 @@ struct Reviews {
 }
 
 impl Reviews {
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> io::Result<Response<Full<Bytes>>> {
+    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> io::Result<Response<Full<Bytes>>> {
         let refusal = |code: u16| Response::builder().status(code).header(header::RETRY_AFTER, 0);
         let mode = *self.mode.lock().unwrap();
         match mode {
@@ -203,7 +203,7 @@ async fn start(more: &[&str]) -> Setup {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let mock = Arc::clone(&mock);
-            let service = service_fn(move |request| Arc::clone(&mock).answer(request));
+            let service = service_fn(move |request| Arc::clone(&mock).respond(request));
             tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
         }
     });
@@ -314,7 +314,7 @@ async fn a_cached_identity_ends_with_its_token() {
 }
 
 #[tokio::test]
-async fn after_the_cache_time_only_a_new_answer_gives_access() {
+async fn after_the_cache_time_only_a_new_response_gives_access() {
     let setup = start(&["--auth-cache", "20ms"]).await;
     let ann = Identity::new("ann".to_owned(), Vec::new());
     let wanted = [deploy("east")];
@@ -362,7 +362,7 @@ async fn renewed_credentials_of_the_server_need_no_restart() {
 }
 
 #[tokio::test]
-async fn an_auth_cluster_that_never_answers_is_unavailable() {
+async fn an_auth_cluster_that_never_responds_is_unavailable() {
     let setup = start(&[]).await;
     setup.reviews.holding.send_replace(true);
     assert_eq!(setup.who("canary-slow").await, "AUTH_UNAVAILABLE");
@@ -388,7 +388,8 @@ async fn a_flood_of_bad_tokens_is_throttled_and_delays_no_known_caller() {
 async fn only_health_is_open_and_a_method_without_a_rule_is_denied() {
     let setup = start(&[]).await;
     assert!(support::health_of(setup.channel.clone(), "test.Echo").await.is_ok());
-    let reflection = ["v1", "v1alpha"].map(|it| format!("/grpc.reflection.{it}.ServerReflection/ServerReflectionInfo"));
+    let reflection =
+        ["v1", "v1alpha"].map(|version| format!("/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo"));
     for path in [&reflection[0], &reflection[1], "/test.Echo/New", "/test.Other/Who", "/"] {
         assert_eq!(call(&setup.channel, path, &[]).await.unwrap_err(), "UNAUTHENTICATED", "{path}");
     }

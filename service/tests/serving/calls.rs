@@ -126,22 +126,22 @@ async fn reflection_in_both_versions_lists_what_is_served_and_nothing_else() {
         ask(v1::server_reflection_request::MessageRequest::ListServices(String::new())),
         ask(v1::server_reflection_request::MessageRequest::FileContainingSymbol("switchyard.v1.PlanRequest".into())),
     ];
-    let answers = newer.server_reflection_info(tokio_stream::iter(requests)).await.unwrap().into_inner();
-    let answers: Vec<_> = answers.map(|answer| answer.unwrap().message_response.unwrap()).collect().await;
-    let v1::server_reflection_response::MessageResponse::ListServicesResponse(list) = &answers[0] else { panic!() };
+    let responses = newer.server_reflection_info(tokio_stream::iter(requests)).await.unwrap().into_inner();
+    let responses: Vec<_> = responses.map(|response| response.unwrap().message_response.unwrap()).collect().await;
+    let v1::server_reflection_response::MessageResponse::ListServicesResponse(list) = &responses[0] else { panic!() };
     let mut names: Vec<_> = list.service.iter().map(|service| service.name.as_str()).collect();
     names.sort_unstable();
     assert_eq!(names, wanted);
-    assert!(matches!(answers[1], v1::server_reflection_response::MessageResponse::FileDescriptorResponse(_)));
+    assert!(matches!(responses[1], v1::server_reflection_response::MessageResponse::FileDescriptorResponse(_)));
 
     let mut older = v1alpha::server_reflection_client::ServerReflectionClient::new(running.channel().await);
     let request = v1alpha::ServerReflectionRequest {
         host: String::new(),
         message_request: Some(v1alpha::server_reflection_request::MessageRequest::ListServices(String::new())),
     };
-    let mut answers = older.server_reflection_info(tokio_stream::iter([request])).await.unwrap().into_inner();
-    let answer = answers.message().await.unwrap().unwrap().message_response.unwrap();
-    let v1alpha::server_reflection_response::MessageResponse::ListServicesResponse(list) = answer else { panic!() };
+    let mut responses = older.server_reflection_info(tokio_stream::iter([request])).await.unwrap().into_inner();
+    let response = responses.message().await.unwrap().unwrap().message_response.unwrap();
+    let v1alpha::server_reflection_response::MessageResponse::ListServicesResponse(list) = response else { panic!() };
     assert_eq!(list.service.len(), wanted.len());
 }
 
@@ -160,7 +160,7 @@ async fn a_port_open_to_others_is_not_served_without_permission() {
 
 /// Case 334.
 #[tokio::test]
-async fn a_method_that_is_not_there_is_answered_with_a_sentence() {
+async fn a_method_that_is_not_there_gets_a_sentence_in_response() {
     let running = start(&[]).await;
     let mut executor = ExecutorServiceClient::new(running.channel().await);
 

@@ -71,19 +71,19 @@ async fn a_connection_with_a_call_is_not_idle() {
 }
 
 #[tokio::test]
-async fn http_1_is_answered_in_http_1() {
+async fn http_1_gets_a_response_in_http_1() {
     let running = start(&[]).await;
     let address = running.address;
-    let answer = tokio::task::spawn_blocking(move || {
+    let response = tokio::task::spawn_blocking(move || {
         let mut stream = std::net::TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
     });
-    let answer = answer.await.unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    assert!(head.starts_with("HTTP/1.1 426 "), "{answer}");
-    assert!(head.contains(&format!("content-length: {}", body.len())) && body.contains("gRPC"), "{answer}");
+    let response = response.await.unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    assert!(head.starts_with("HTTP/1.1 426 "), "{response}");
+    assert!(head.contains(&format!("content-length: {}", body.len())) && body.contains("gRPC"), "{response}");
 }

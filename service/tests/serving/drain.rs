@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::support;
-use crate::support::{LIMIT, UNANSWERED, WINDOW_FULL, ask, health_of, start};
+use crate::support::{LIMIT, PENDING_CALL, WINDOW_FULL, ask, health_of, start};
 use switchyard_service::{
     serve::Drained,
     status::{self, Reason},
@@ -80,7 +80,7 @@ async fn an_open_watch_and_an_idle_connection_do_not_hold_up_the_end() {
     assert_eq!(running.end().await, Drained::Clean);
     let rest = loop {
         match watch.message().await {
-            Ok(Some(answer)) => assert_eq!(answer.status(), ServingStatus::NotServing),
+            Ok(Some(response)) => assert_eq!(response.status(), ServingStatus::NotServing),
             Ok(None) => panic!("an interrupted watch must not end with OK"),
             Err(status) => break status,
         }
@@ -94,12 +94,12 @@ async fn the_grace_period_bounds_streams_that_do_not_end() {
     let mut stream = running.client().await.plan(ask("a part, then nothing")).await.unwrap().into_inner();
     assert!(stream.message().await.unwrap().is_some());
     let mut waiting = running.client().await;
-    let unanswered = tokio::spawn(async move { waiting.plan(ask("never a header")).await });
-    tokio::time::timeout(LIMIT, UNANSWERED.notified()).await.unwrap();
+    let pending = tokio::spawn(async move { waiting.plan(ask("never a header")).await });
+    tokio::time::timeout(LIMIT, PENDING_CALL.notified()).await.unwrap();
 
     running.shutdown.drain();
 
-    for cut in [stream.message().await.unwrap_err(), unanswered.await.unwrap().unwrap_err()] {
+    for cut in [stream.message().await.unwrap_err(), pending.await.unwrap().unwrap_err()] {
         assert_eq!(status::reason_of(&cut), Some(Reason::ShuttingDown));
     }
     assert_eq!(running.end().await, Drained::Cut);

@@ -148,8 +148,8 @@ async fn a_client_that_does_not_shake_hands_holds_up_nobody() {
     for _ in 0..20 {
         silent.push(tokio::net::TcpStream::connect(running.address).await.unwrap());
     }
-    let answer = tokio::time::timeout(support::LIMIT, call(&running, &authority, None)).await;
-    assert_eq!(answer.unwrap(), Ok(()));
+    let response = tokio::time::timeout(support::LIMIT, call(&running, &authority, None)).await;
+    assert_eq!(response.unwrap(), Ok(()));
     let first = silent[0].try_read(&mut [0]).map_err(|error| error.kind());
     assert_eq!(first, Err(std::io::ErrorKind::WouldBlock), "the call is answered before a silent client is dropped");
     running.shutdown.drain();

@@ -42,22 +42,22 @@ fn allowed(response: &Response<()>) -> Option<&str> {
 async fn pages_of_named_origins_may_call() {
     let running = start(&["--grpc-web-origins", "https://other.example.com,https://deploy.example.com"]).await;
 
-    let (answer, _) = asked(&running, Method::OPTIONS, Some(PAGE), "").await;
-    assert_eq!((answer.status(), allowed(&answer)), (StatusCode::NO_CONTENT, Some(PAGE)));
-    assert!(answer.headers()[header::ACCESS_CONTROL_ALLOW_HEADERS].to_str().unwrap().contains("x-grpc-web"));
+    let (response, _) = asked(&running, Method::OPTIONS, Some(PAGE), "").await;
+    assert_eq!((response.status(), allowed(&response)), (StatusCode::NO_CONTENT, Some(PAGE)));
+    assert!(response.headers()[header::ACCESS_CONTROL_ALLOW_HEADERS].to_str().unwrap().contains("x-grpc-web"));
 
-    let (answer, body) = asked(&running, Method::POST, Some(PAGE), "one part").await;
-    assert_eq!((answer.status(), allowed(&answer)), (StatusCode::OK, Some(PAGE)));
-    assert_eq!(answer.headers()[header::CONTENT_TYPE], "application/grpc-web+proto");
+    let (response, body) = asked(&running, Method::POST, Some(PAGE), "one part").await;
+    assert_eq!((response.status(), allowed(&response)), (StatusCode::OK, Some(PAGE)));
+    assert_eq!(response.headers()[header::CONTENT_TYPE], "application/grpc-web+proto");
     assert_eq!(body[0], 0, "a message");
     let end = 5 + u32::from_be_bytes(body[1..5].try_into().unwrap()) as usize;
     assert_eq!(body[end], 0x80, "trailers in the body");
     assert!(String::from_utf8_lossy(&body[end + 5..]).contains("grpc-status:0"), "{body:?}");
 
     // Refusals have headers with details, which the page may read.
-    let (answer, _) = asked(&running, Method::POST, Some(PAGE), "the fullest refusal").await;
-    assert_eq!(answer.headers()["grpc-status"], "3");
-    assert!(answer.headers().contains_key("grpc-status-details-bin"));
+    let (response, _) = asked(&running, Method::POST, Some(PAGE), "the fullest refusal").await;
+    assert_eq!(response.headers()["grpc-status"], "3");
+    assert!(response.headers().contains_key("grpc-status-details-bin"));
     assert!(running.client().await.plan(ask("one part")).await.is_ok(), "plain gRPC still works");
 }
 
@@ -67,8 +67,8 @@ async fn pages_of_other_origins_are_refused() {
     for origin in [Some("https://evil.example.com"), Some("null"), None] {
         for method in [Method::OPTIONS, Method::POST] {
             // The handler is not called.
-            let (answer, body) = asked(&running, method, origin, "panic").await;
-            assert_eq!((answer.status(), allowed(&answer)), (StatusCode::FORBIDDEN, None));
+            let (response, body) = asked(&running, method, origin, "panic").await;
+            assert_eq!((response.status(), allowed(&response)), (StatusCode::FORBIDDEN, None));
             assert!(body.starts_with(b"this origin is not permitted"), "{body:?}");
         }
     }
@@ -78,8 +78,8 @@ async fn pages_of_other_origins_are_refused() {
 async fn nothing_but_grpc_is_spoken_unless_origins_are_named() {
     let running = start(&[]).await;
     for method in [Method::OPTIONS, Method::POST] {
-        let (answer, _) = asked(&running, method, Some(PAGE), "one part").await;
-        assert_eq!(allowed(&answer), None);
-        assert_ne!(answer.headers().get(header::CONTENT_TYPE).unwrap(), "application/grpc-web+proto");
+        let (response, _) = asked(&running, method, Some(PAGE), "one part").await;
+        assert_eq!(allowed(&response), None);
+        assert_ne!(response.headers().get(header::CONTENT_TYPE).unwrap(), "application/grpc-web+proto");
     }
 }

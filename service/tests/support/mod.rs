@@ -42,7 +42,7 @@ use tracing::Instrument;
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
 /// Notified when a call for "never a header" has reached the stub.
-pub(crate) static UNANSWERED: Notify = Notify::const_new();
+pub(crate) static PENDING_CALL: Notify = Notify::const_new();
 /// Notified when "parts without end" has made enough parts to fill a client's flow-control window of 2 MiB.
 pub(crate) static WINDOW_FULL: Notify = Notify::const_new();
 
@@ -119,7 +119,7 @@ impl PlannerService for Stub {
                 })))
             }
             "never a header" => {
-                UNANSWERED.notify_one();
+                PENDING_CALL.notify_one();
                 std::future::pending().await
             }
             "panic" => panic!("as asked for"),
@@ -208,8 +208,8 @@ pub fn ask(what: &str) -> PlanRequest {
 /// Returns the health of a service, as a probe sees it.
 pub async fn health_of(channel: Channel, service: &str) -> Result<ServingStatus, Code> {
     let request = HealthCheckRequest { service: service.to_owned() };
-    let answer = HealthClient::new(channel).check(request).await.map_err(|status| status.code())?;
-    Ok(answer.into_inner().status())
+    let response = HealthClient::new(channel).check(request).await.map_err(|status| status.code())?;
+    Ok(response.into_inner().status())
 }
 
 /// Returns a refusal that is much too large before it is cut.

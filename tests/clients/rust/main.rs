@@ -100,8 +100,10 @@ type Connection = InterceptedService<Channel, Token>;
 
 fn dial(variable: &str, address: &str, token: &Token) -> anyhow::Result<Connection> {
     let address = env::var(variable).unwrap_or(address.to_owned());
-    let is_loopback =
-        address.replacen("localhost:", "127.0.0.1:", 1).parse().is_ok_and(|it: SocketAddr| it.ip().is_loopback());
+    let is_loopback = address
+        .replacen("localhost:", "127.0.0.1:", 1)
+        .parse()
+        .is_ok_and(|socket_address: SocketAddr| socket_address.ip().is_loopback());
     if token.0.is_some() && !is_loopback {
         bail!("this client has no TLS, so it sends a token only to loopback, not to {address}");
     }
@@ -116,10 +118,10 @@ async fn plan(request: PlanRequest, token: &Token) -> anyhow::Result<Vec<Part>> 
     let planner = PlannerServiceClient::new(dial("PLANNER", "localhost:7001", token)?);
     let mut request = Request::new(request);
     request.set_timeout(Duration::from_secs(60));
-    let mut answers = planner.max_decoding_message_size(MAX_MESSAGE).plan(request).await?.into_inner();
+    let mut responses = planner.max_decoding_message_size(MAX_MESSAGE).plan(request).await?.into_inner();
     let mut parts = Vec::new();
-    while let Some(answer) = answers.message().await? {
-        match answer.part {
+    while let Some(response) = responses.message().await? {
+        match response.part {
             Some(plan_response::Part::Encoded(part)) => parts.push(Part::Encoded(part)),
             Some(plan_response::Part::Problem(problem)) => {
                 let at = problem.at.first().copied().unwrap_or_default();
@@ -178,7 +180,7 @@ impl Caller {
         let mut events = self.executor.watch_run(request).await?.into_inner();
         loop {
             tokio::select! {
-                answer = events.message() => match answer?.and_then(|answer| answer.event) {
+                response = events.message() => match response?.and_then(|response| response.event) {
                     Some(event) => self.take(event),
                     None => return Ok(()),
                 },

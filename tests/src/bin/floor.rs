@@ -85,8 +85,12 @@ async fn apply(config: &Config, writes: &[Write], in_flight: usize) -> anyhow::R
                     .body(Full::new(body.clone()))?;
                 let response = connection.send_request(request).await?;
                 let status = response.status();
-                let answer = response.into_body().collect().await?.to_bytes();
-                ensure!(status.is_success(), "PATCH {path} failed with {status}: {}", String::from_utf8_lossy(&answer));
+                let response_body = response.into_body().collect().await?.to_bytes();
+                ensure!(
+                    status.is_success(),
+                    "PATCH {path} failed with {status}: {}",
+                    String::from_utf8_lossy(&response_body)
+                );
                 Ok(())
             }
         })

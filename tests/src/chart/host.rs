@@ -22,7 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::Chart;
 use crate::{
     fault::{
-        body::{self, Answer},
+        body::{self, ResponseBody},
         server,
     },
     sandbox::certs::Authority,
@@ -86,11 +86,11 @@ impl Host {
     pub async fn serve(&self, chart: &Chart) -> anyhow::Result<String> {
         let (path, _folder) = chart.package().await?;
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(self.answer(&name, Serving::Bytes(Bytes::from(std::fs::read(path)?))))
+        Ok(self.respond_with(&name, Serving::Bytes(Bytes::from(std::fs::read(path)?))))
     }
 
     /// Sets the response to requests for a file, and returns the file's URL.
-    pub fn answer(&self, name: &str, serving: Serving) -> String {
+    pub fn respond_with(&self, name: &str, serving: Serving) -> String {
         self.shared.files.lock().unwrap_or_else(PoisonError::into_inner).insert(format!("/{name}"), serving);
         self.url(name)
     }
@@ -117,13 +117,13 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, shared: Arc<Shared
         connections.spawn(async move {
             // A caller that goes away is part of what is tested.
             let Ok(stream) = acceptor.accept(stream).await else { return };
-            let service = service_fn(|request| answer(shared.clone(), request));
+            let service = service_fn(|request| respond(shared.clone(), request));
             auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await.ok();
         });
     }
 }
 
-fn redirect(target: &str) -> Response<Answer> {
+fn redirect(target: &str) -> Response<ResponseBody> {
     let mut response = Response::new(body::whole(Bytes::new()));
     *response.status_mut() = StatusCode::FOUND;
     let location = target.parse().expect("URLs are valid header values");
@@ -131,7 +131,7 @@ fn redirect(target: &str) -> Response<Answer> {
     response
 }
 
-async fn answer(shared: Arc<Shared>, request: Request<Incoming>) -> Result<Response<Answer>, Infallible> {
+async fn respond(shared: Arc<Shared>, request: Request<Incoming>) -> Result<Response<ResponseBody>, Infallible> {
     let path = request.uri().path().to_owned();
     let asked = {
         let mut asked = shared.asked.lock().unwrap_or_else(PoisonError::into_inner);

@@ -15,7 +15,7 @@ use tokio::time::{Sleep, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// The body of an answer.
-pub(crate) type Answer = http_body_util::combinators::BoxBody<Bytes, io::Error>;
+pub(crate) type ResponseBody = http_body_util::combinators::BoxBody<Bytes, io::Error>;
 
 /// Delay before a break, so that the data before it is sent first.
 const BREATH: Duration = Duration::from_millis(50);
@@ -32,27 +32,27 @@ pub(crate) enum End {
 }
 
 /// Returns the whole body.
-pub(crate) fn whole(body: Bytes) -> Answer {
+pub(crate) fn whole(body: Bytes) -> ResponseBody {
     http_body_util::Full::new(body).map_err(|never| match never {}).boxed()
 }
 
 /// Returns the API server's body unchanged.
-pub(super) fn passed_on(body: Incoming) -> Answer {
+pub(super) fn passed_on(body: Incoming) -> ResponseBody {
     body.map_err(io::Error::other).boxed()
 }
 
 /// Returns the beginning of a body, followed by `end`.
-pub(crate) fn broken(beginning: Bytes, end: End) -> Answer {
-    BodyExt::boxed(Broken { beginning: Some(beginning).filter(|it| !it.is_empty()), end, pause: None })
+pub(crate) fn broken(beginning: Bytes, end: End) -> ResponseBody {
+    BodyExt::boxed(Broken { beginning: Some(beginning).filter(|bytes| !bytes.is_empty()), end, pause: None })
 }
 
 /// Returns the body at one byte per second.
-pub(crate) fn dripping(body: Bytes) -> Answer {
+pub(crate) fn dripping(body: Bytes) -> ResponseBody {
     BodyExt::boxed(Dripping { rest: body, pause: Box::pin(sleep(Duration::ZERO)) })
 }
 
 /// Returns a body without end, as fast as it is read.
-pub(crate) fn endless() -> Answer {
+pub(crate) fn endless() -> ResponseBody {
     const PIECE: usize = 256 * 1024;
     let piece = Bytes::from(vec![b'x'; PIECE]);
     let pieces = futures::stream::repeat_with(move || Ok(Frame::data(piece.clone())));

@@ -8,18 +8,18 @@ use tokio::sync::watch;
 #[derive(Debug, Clone)]
 pub struct Gate {
     open: Arc<watch::Sender<bool>>,
-    pub(super) holds_answers: bool,
+    pub(super) holds_responses: bool,
 }
 
 impl Gate {
     /// Creates a gate that is shut.
     pub fn shut() -> Self {
-        Self { open: Arc::new(watch::Sender::new(false)), holds_answers: false }
+        Self { open: Arc::new(watch::Sender::new(false)), holds_responses: false }
     }
 
     /// Creates a gate that lets requests through and holds their answers, which then need no time of the API server.
-    pub fn shut_for_answers() -> Self {
-        Self { holds_answers: true, ..Self::shut() }
+    pub fn shut_for_responses() -> Self {
+        Self { holds_responses: true, ..Self::shut() }
     }
 
     /// Lets all waiting and all later requests through.

@@ -24,7 +24,7 @@ const TOKEN: &str = "shown-to-the-proxy";
 
 /// Treatment of new connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Door {
+pub(super) enum AcceptMode {
     /// They are served.
     Open,
     /// They are accepted and closed at once, so that attempts can be counted.
@@ -43,7 +43,7 @@ pub(super) struct Shared {
     pub(super) state: Mutex<State>,
     /// Notified whenever `state` changes.
     pub(super) changed: watch::Sender<()>,
-    pub(super) door: watch::Sender<Door>,
+    pub(super) accept_mode: watch::Sender<AcceptMode>,
 }
 
 #[derive(Default)]
@@ -106,7 +106,7 @@ impl Proxy {
             address: listener.local_addr()?,
             state: Mutex::default(),
             changed: watch::Sender::new(()),
-            door: watch::Sender::new(Door::Open),
+            accept_mode: watch::Sender::new(AcceptMode::Open),
         });
         let end = CancellationToken::new();
         tokio::spawn(end.clone().run_until_cancelled_owned(server::accept(shared.clone(), listener)));
@@ -226,21 +226,21 @@ impl Proxy {
 
     /// Serves new connections again.
     pub fn open(&self) {
-        self.shared.door.send_replace(Door::Open);
+        self.shared.accept_mode.send_replace(AcceptMode::Open);
     }
 
     /// Closes new connections as soon as they are accepted, so that they are still counted.
     pub fn slam(&self) {
-        self.shared.door.send_replace(Door::Slammed);
+        self.shared.accept_mode.send_replace(AcceptMode::Slammed);
     }
 
     /// Accepts new connections and never answers on them.
     pub fn mute(&self) {
-        self.shared.door.send_replace(Door::Mute);
+        self.shared.accept_mode.send_replace(AcceptMode::Mute);
     }
 
     /// Stops listening, so that the kernel refuses new connections.
     pub fn close(&self) {
-        self.shared.door.send_replace(Door::Closed);
+        self.shared.accept_mode.send_replace(AcceptMode::Closed);
     }
 }

@@ -91,7 +91,7 @@ pub enum Loss {
 #[derive(Clone)]
 pub enum Fault {
     /// The proxy answers itself; the API server never receives the request.
-    Answer(Canned),
+    Respond(Canned),
     /// The proxy answers itself with the beginning of a body, and nothing follows.
     Begin(Canned),
     /// The request is forwarded after this delay.

@@ -17,9 +17,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    body::{self, Answer, End},
+    body::{self, End, ResponseBody},
     log::Seen,
-    proxy::{Door, Shared},
+    proxy::{AcceptMode, Shared},
     rule::{Canned, Fault, Loss},
     upstream::Upstream,
 };
@@ -41,13 +41,13 @@ pub fn acceptor(identity: &Identity, protocols: &[&str]) -> anyhow::Result<TlsAc
 
 /// Accepts connections until the proxy is dropped.
 pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
-    let mut door = shared.door.subscribe();
+    let mut accept_mode = shared.accept_mode.subscribe();
     let mut listener = Some(listener);
     // Dropped with this future, which closes the open connections.
     let mut connections = tokio::task::JoinSet::new();
     loop {
-        let now = *door.borrow_and_update();
-        if now == Door::Closed {
+        let now = *accept_mode.borrow_and_update();
+        if now == AcceptMode::Closed {
             listener = None;
         } else if listener.is_none() {
             // If another program has taken the port meanwhile, the test fails, as it should.
@@ -60,7 +60,7 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
             }
         };
         let stream = tokio::select! {
-            _ = door.changed() => continue,
+            _ = accept_mode.changed() => continue,
             accepted = accepted => match accepted {
                 Ok((stream, _)) => stream,
                 Err(_) => continue,
@@ -71,11 +71,11 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
             state.connections.child_token()
         });
         match now {
-            Door::Open => {
+            AcceptMode::Open => {
                 let serving = serve(shared.clone(), stream, cut.clone());
                 connections.spawn(cut.run_until_cancelled_owned(serving));
             }
-            Door::Mute => {
+            AcceptMode::Mute => {
                 let shared = shared.clone();
                 let mut stream = stream;
                 connections.spawn(async move {
@@ -84,7 +84,7 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
                     None
                 });
             }
-            Door::Slammed | Door::Closed => drop(stream),
+            AcceptMode::Slammed | AcceptMode::Closed => drop(stream),
         }
     }
 }
@@ -93,7 +93,7 @@ async fn serve(shared: Arc<Shared>, stream: TcpStream, cut: CancellationToken) {
     stream.set_nodelay(true).ok();
     // Tests include callers that do not trust the certificate, or go away.
     let Ok(stream) = shared.acceptor.accept(stream).await else { return };
-    let service = service_fn(|request| answer(shared.clone(), request, cut.clone()));
+    let service = service_fn(|request| handle(shared.clone(), request, cut.clone()));
     auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await.ok();
 }
 
@@ -115,11 +115,11 @@ impl Drop for InFlight {
     }
 }
 
-async fn answer(
+async fn handle(
     shared: Arc<Shared>,
     request: Request<Incoming>,
     cut: CancellationToken,
-) -> Result<Response<Answer>, io::Error> {
+) -> Result<Response<ResponseBody>, io::Error> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
@@ -143,47 +143,47 @@ async fn answer(
             let rule = &mut state.rules[rule];
             rule.in_flight += 1;
             match &rule.fault {
-                Fault::Crowd(room, refusal) if rule.in_flight > *room => Fault::Answer(refusal.clone()),
+                Fault::Crowd(room, refusal) if rule.in_flight > *room => Fault::Respond(refusal.clone()),
                 fault => fault.clone(),
             }
         });
         (fault, InFlight { shared: shared.clone(), rule })
     });
     let forward = async || match shared.upstream.send(&seen, &head.headers).await {
-        Ok(answer) => answer,
+        Ok(canned) => canned,
         Err(error) => Upstream::unavailable(&error),
     };
-    let break_off = async || -> Response<Answer> {
+    let break_off = async || -> Response<ResponseBody> {
         cut.cancel();
         std::future::pending().await
     };
     let response = match fault {
         // The answer to a watch has no end to wait for.
         None if seen.is_watch() => match shared.upstream.open(&seen, &head.headers).await {
-            Ok(answer) => answer.map(body::passed_on),
+            Ok(upstream_response) => upstream_response.map(body::passed_on),
             Err(error) => respond(Upstream::unavailable(&error), body::whole),
         },
         None | Some(Fault::Crowd(..)) => respond(forward().await, body::whole),
-        Some(Fault::Answer(answer)) => respond(answer, body::whole),
-        Some(Fault::Begin(answer)) => respond(answer, |it| body::broken(it, End::Silence)),
+        Some(Fault::Respond(canned)) => respond(canned, body::whole),
+        Some(Fault::Begin(canned)) => respond(canned, |bytes| body::broken(bytes, End::Silence)),
         Some(Fault::Delay(delay)) => {
             tokio::time::sleep(delay).await;
             respond(forward().await, body::whole)
         }
-        Some(Fault::Hold(gate)) if gate.holds_answers => {
-            let answer = forward().await;
+        Some(Fault::Hold(gate)) if gate.holds_responses => {
+            let canned = forward().await;
             gate.passed().await;
-            respond(answer, body::whole)
+            respond(canned, body::whole)
         }
         Some(Fault::Hold(gate)) => {
             gate.passed().await;
             respond(forward().await, body::whole)
         }
         Some(Fault::Alter(alter)) => {
-            let mut answer = forward().await;
-            answer.headers.remove(http::header::CONTENT_LENGTH);
-            alter(&mut answer);
-            respond(answer, body::whole)
+            let mut canned = forward().await;
+            canned.headers.remove(http::header::CONTENT_LENGTH);
+            alter(&mut canned);
+            respond(canned, body::whole)
         }
         Some(Fault::Ignore) => std::future::pending().await,
         Some(Fault::Cut) => break_off().await,
@@ -198,16 +198,16 @@ async fn answer(
             std::future::pending().await
         }
         Some(Fault::Lose(loss)) => {
-            let answer = forward().await;
+            let canned = forward().await;
             match loss {
                 Loss::BeforeHeaders => break_off().await,
                 Loss::Reset => return Err(io::Error::other("reset on purpose")),
-                Loss::AfterHeaders => respond(answer, |_| body::broken(Bytes::new(), End::Cut(cut.clone()))),
-                Loss::HalfBody => respond(answer, |it| body::broken(it.slice(..it.len() / 2), End::Break)),
+                Loss::AfterHeaders => respond(canned, |_| body::broken(Bytes::new(), End::Cut(cut.clone()))),
+                Loss::HalfBody => respond(canned, |bytes| body::broken(bytes.slice(..bytes.len() / 2), End::Break)),
                 Loss::GatewayTimeout => respond(Canned::status(504), body::whole),
                 Loss::Silence => std::future::pending().await,
-                Loss::SilenceAfterHeaders => respond(answer, |_| body::broken(Bytes::new(), End::Silence)),
-                Loss::Drip => respond(answer, body::dripping),
+                Loss::SilenceAfterHeaders => respond(canned, |_| body::broken(Bytes::new(), End::Silence)),
+                Loss::Drip => respond(canned, body::dripping),
             }
         }
     };
@@ -215,8 +215,8 @@ async fn answer(
     Ok(response)
 }
 
-fn respond(answer: Canned, body: impl FnOnce(Bytes) -> Answer) -> Response<Answer> {
-    let Canned { status, headers, body: bytes } = answer;
+fn respond(canned: Canned, body: impl FnOnce(Bytes) -> ResponseBody) -> Response<ResponseBody> {
+    let Canned { status, headers, body: bytes } = canned;
     let mut response = Response::new(body(bytes));
     *response.status_mut() = status;
     *response.headers_mut() = headers;

@@ -177,8 +177,8 @@ impl Cluster {
                 process.check_running()?;
             }
             let request = http::Request::get("/readyz").body(Vec::new())?;
-            let answer = tokio::time::timeout(Duration::from_secs(30), client.request_text(request)).await;
-            if matches!(answer, Ok(Ok(_))) {
+            let response = tokio::time::timeout(Duration::from_secs(30), client.request_text(request)).await;
+            if matches!(response, Ok(Ok(_))) {
                 return Ok(());
             }
             if Instant::now() >= deadline {

@@ -107,12 +107,12 @@ impl Collector {
         let deadline = Instant::now() + limit;
         loop {
             // Before the first span arrives, the trace is not found.
-            let answer = self.trace(trace_id).await;
-            if answer.as_ref().is_ok_and(&complete) {
-                return answer;
+            let response = self.trace(trace_id).await;
+            if response.as_ref().is_ok_and(&complete) {
+                return response;
             }
             if Instant::now() >= deadline {
-                bail!("trace {trace_id} is incomplete after {limit:?}:\n{}", answer?.tree());
+                bail!("trace {trace_id} is incomplete after {limit:?}:\n{}", response?.tree());
             }
             tokio::time::sleep(POLL * 5).await;
         }

@@ -84,8 +84,8 @@ impl Trace {
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         let mut spans = Vec::new();
         // A large trace comes as several successive documents.
-        for answer in serde_json::Deserializer::from_str(text).into_iter::<wire::Answer>() {
-            let wire::Answer { result } = answer.context("failed to parse Jaeger's answer")?;
+        for response in serde_json::Deserializer::from_str(text).into_iter::<wire::TraceResponse>() {
+            let wire::TraceResponse { result } = response.context("failed to parse Jaeger's answer")?;
             for resource in result.resource_spans {
                 let attributes = map(resource.resource.attributes);
                 let service = attributes.get("service.name").cloned().unwrap_or_default();
@@ -150,9 +150,9 @@ impl Trace {
         let mut todo: Vec<(&Span, String, &str)> =
             roots.into_iter().rev().map(|span| (span, String::new(), "")).collect();
         while let Some((span, indent, branch)) = todo.pop() {
-            let mark = span.error.as_ref().map_or_else(String::new, |error| format!("  !! {error}"));
+            let error_suffix = span.error.as_ref().map_or_else(String::new, |error| format!("  !! {error}"));
             let duration = format!("{:.1?}", span.duration());
-            writeln!(text, "{duration:>9}  {indent}{branch}{}: {}{mark}", span.service, span.name).ok();
+            writeln!(text, "{duration:>9}  {indent}{branch}{}: {}{error_suffix}", span.service, span.name).ok();
             let children = below.remove(span.id.as_str()).unwrap_or_default();
             let indent = match branch {
                 "" => indent,
@@ -251,10 +251,10 @@ mod tests {
             map.retain(|_, value| !value.is_null());
         });
         let resource = serde_json::json!({"attributes": [{"key": "service.name", "value": {"stringValue": "s"}}]});
-        let answer = serde_json::json!({"result": {"resourceSpans": [
+        let response = serde_json::json!({"result": {"resourceSpans": [
             {"resource": resource, "scopeSpans": [{"spans": spans}]}
         ]}});
-        let trace = Trace::parse(&answer.to_string()).unwrap();
+        let trace = Trace::parse(&response.to_string()).unwrap();
         let expected = "    1.5ms  s: a\n    1.5ms  ├ s: b\n    1.5ms  │ └ s: c  !! no\n    1.5ms  └ s: d\n";
         assert_eq!(trace.tree(), expected);
         assert!(trace.is_below(&trace.spans[2], &trace.spans[0]));

@@ -8,7 +8,7 @@ use switchyard_proto::v1::{
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::client::{self, Execution};
 
-use super::victim::{PATIENCE, Victim, plan, refusal};
+use super::victim::{CASE_TIMEOUT, Victim, plan, refusal};
 
 const MIB: usize = 1 << 20;
 
@@ -82,7 +82,7 @@ type Make = fn() -> Vec<Part>;
 const CASES: [(&str, Make, Reason); 14] = [
     (
         "100 kubeconfigs before a header",
-        || (0..100).map(|it| access(it, "x".repeat(MIB - 100))).collect(),
+        || (0..100).map(|number| access(number, "x".repeat(MIB - 100))).collect(),
         Reason::MessageTooLarge,
     ),
     ("a kubeconfig of 15 MiB", || with_header(vec![access(0, "x".repeat(15 * MIB))]), Reason::MessageTooLarge),
@@ -183,7 +183,7 @@ async fn plans_that_never_end_leave_room_for_others() {
                 open.push(execution);
             }
         }
-        if refused >= 8 || began.elapsed() > PATIENCE {
+        if refused >= 8 || began.elapsed() > CASE_TIMEOUT {
             break;
         }
     }

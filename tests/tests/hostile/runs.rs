@@ -46,7 +46,7 @@ async fn a_refusal_with_many_causes_and_dependents_is_reported_briefly() {
     let cause = |number| json!({"field": format!("spec.f{number}"), "reason": "FieldValueInvalid", "message": "m".repeat(1000)});
     let causes: Vec<_> = (0..300).map(cause).collect();
     let refusal = Canned::refusal(422, "Invalid", &"no ".repeat(1000), json!({"causes": causes}));
-    east.add(Rule::patch("/root", Fault::Answer(refusal)));
+    east.add(Rule::patch("/root", Fault::Respond(refusal)));
     let mut victim = Victim::start(&[]).await;
     let (parts, sent) = parts(&fan(2_000), &east);
 
@@ -102,7 +102,7 @@ async fn cancels_with_long_reasons_and_by_the_thousand_are_reported_briefly() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn readers_who_do_not_read_hold_up_nobody() {
     let east = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
-    east.add(Rule::patch("/root", Fault::Answer(Canned::refusal(403, "Forbidden", &"no ".repeat(1000), json!(null)))));
+    east.add(Rule::patch("/root", Fault::Respond(Canned::refusal(403, "Forbidden", &"no ".repeat(1000), json!(null)))));
     let mut victim = Victim::start(&[]).await;
     let (parts, sent) = parts(&fan(2_000), &east);
     let mut execution = victim.client.open(parts).await.unwrap();
@@ -140,8 +140,8 @@ async fn a_dry_run_that_changes_much_is_reported_in_messages_that_fit() {
     let outcome = finish(victim.client.open(deploy).await.unwrap()).await;
     assert_eq!(outcome.summary.counts["succeeded"], 1, "{outcome:?}");
 
-    let (rehearse, second) = parts(&draft("b").dry_run(), &east);
-    let outcome = finish(victim.client.open(rehearse).await.unwrap()).await;
+    let (dry_run, second) = parts(&draft("b").dry_run(), &east);
+    let outcome = finish(victim.client.open(dry_run).await.unwrap()).await;
 
     let reported = outcome.events.iter().find_map(|event| match &event.event {
         Some(Event::TargetResult(target)) => Some(target.diff.len()),

@@ -21,7 +21,7 @@ const TIMES: usize = 30;
 /// Hard limit far above that, so that a bug ends the executor and not the machine.
 const LIMIT: u64 = 3 << 30;
 /// Limit for each case, so that a hanging one fails.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const CASE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Each test keeps a core busy, so no more of them run at once than there are cores.
 static CORES: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from)));
@@ -92,14 +92,17 @@ impl Victim {
             let status = refusal(&self.client, parts).await;
             assert_eq!(reason_of(&status), Some(Reason::ClusterUnusable), "{status:?}");
         };
-        tokio::time::timeout(PATIENCE, served).await.expect("others are served");
+        tokio::time::timeout(CASE_TIMEOUT, served).await.expect("others are served");
     }
 }
 
 /// Sends the parts and returns the refusal.
 pub(super) async fn refusal(client: &Client, parts: Vec<Part>) -> Status {
     let refused = async { client.open(parts).await?.finish().await.map(|outcome| format!("{outcome:?}")) };
-    tokio::time::timeout(PATIENCE, refused).await.expect("the request is answered").expect_err("the request is refused")
+    tokio::time::timeout(CASE_TIMEOUT, refused)
+        .await
+        .expect("the request is answered")
+        .expect_err("the request is refused")
 }
 
 /// Returns the messages of a whole plan, and their size.

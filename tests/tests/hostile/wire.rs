@@ -115,9 +115,9 @@ async fn connections_have_a_bound() {
         let mut more = TcpStream::connect(address).unwrap();
         more.set_read_timeout(Some(LIMIT)).unwrap();
         // A connection that has a place answers this; one that has none is closed.
-        let answered = more.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").and_then(|()| more.read_exact(&mut [0]));
-        assert!(!answered.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock), "it hangs");
-        answered.is_err()
+        let responded = more.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").and_then(|()| more.read_exact(&mut [0]));
+        assert!(!responded.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock), "it hangs");
+        responded.is_err()
     };
     let is_open = |connection: &&TcpStream| {
         connection.set_nonblocking(true).unwrap();

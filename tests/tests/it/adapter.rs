@@ -115,7 +115,8 @@ async fn get(cluster: &Cluster, namespace: &str, name: &str) -> Option<ConfigMap
 /// undeployed again without a call.
 async fn up_and_down(request: &PlanRequest) {
     let adapter = adapter(&["--namespace-on-delete", "--fail-on-absent", "--swallow-immutable"]).await;
-    let default_namespace = request.options.as_ref().map(|it| it.default_namespace.clone()).unwrap_or_default();
+    let default_namespace =
+        request.options.as_ref().map(|options| options.default_namespace.clone()).unwrap_or_default();
     let options = Some(RunOptions { default_namespace, ..RunOptions::default() });
     let request = PlanRequest { registry: Some(of(&adapter)), options, ..request.clone() };
     let of_adapter = |outcome: &Outcome| {

@@ -70,7 +70,7 @@ impl<'ast> Visit<'ast> for Paths {
     }
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
-        self.found.insert(path.segments.iter().map(|it| it.ident.to_string()).collect::<Vec<_>>().join("::"));
+        self.found.insert(path.segments.iter().map(|segment| segment.ident.to_string()).collect::<Vec<_>>().join("::"));
         visit::visit_path(self, path);
     }
 }
@@ -95,7 +95,8 @@ fn parse_modules(krate: &str) -> PathsByModule {
             {
                 let child = format!("{module}::{}", child.ident).trim_start_matches("::").to_owned();
                 let path = folder.join(child.replace("::", "/"));
-                let file = [path.with_extension("rs"), path.join("mod.rs")].into_iter().find(|it| it.is_file());
+                let file =
+                    [path.with_extension("rs"), path.join("mod.rs")].into_iter().find(|candidate| candidate.is_file());
                 open.push((child.clone(), file.unwrap_or_else(|| panic!("{krate}::{child} has no file"))));
             }
         }
@@ -156,7 +157,9 @@ fn cycles(uses: &Uses) -> Uses {
     let mut siblings = Uses::new();
     for (from, to) in uses.iter().flat_map(|(from, used)| used.iter().map(move |to| (from, to))) {
         // The outermost module around one that is not around the other; none if one is within the other.
-        let side = |one: &str, other: &str| uses.keys().find(|it| is_within(one, it) && !is_within(other, it)).cloned();
+        let side = |one: &str, other: &str| {
+            uses.keys().find(|module| is_within(one, module) && !is_within(other, module)).cloned()
+        };
         if let (Some(from), Some(to)) = (side(from, to), side(to, from)) {
             siblings.entry(from).or_default().insert(to);
         }
@@ -164,8 +167,10 @@ fn cycles(uses: &Uses) -> Uses {
     // What remains if modules that use no remaining one, or that none uses, are removed again and again.
     loop {
         let before = siblings.clone();
-        siblings.values_mut().for_each(|used| used.retain(|it| before.contains_key(it)));
-        siblings.retain(|module, used| !used.is_empty() && before.values().any(|it| it.contains(module)));
+        siblings.values_mut().for_each(|used| used.retain(|sibling| before.contains_key(sibling)));
+        siblings.retain(|module, used| {
+            !used.is_empty() && before.values().any(|dependencies| dependencies.contains(module))
+        });
         if siblings == before {
             return siblings;
         }
@@ -238,8 +243,9 @@ fn only_the_edge_of_the_executor_knows_calls_and_flags() {
         ("tonic::Streaming", &["api::grpc"]),
     ] {
         let users = modules.iter().filter(|(_, paths)| paths.iter().any(|path| path.starts_with(item)));
-        let outer =
-            |user: &'_ str| allowed.iter().find(|it| is_within(user, it)).map_or(user.to_owned(), |it| it.to_string());
+        let outer = |user: &'_ str| {
+            allowed.iter().find(|module| is_within(user, module)).map_or(user.to_owned(), |module| module.to_string())
+        };
         let users: BTreeSet<_> = users.map(|(user, _)| outer(user)).collect();
         assert_eq!(Vec::from_iter(users), allowed, "{item}");
     }
@@ -264,7 +270,7 @@ fn phases_of_a_run_do_not_use_the_engine() {
 
 #[test]
 fn cycle_between_nested_modules_is_found() {
-    let of = |paths: &[&str]| paths.iter().map(|it| it.to_string()).collect::<BTreeSet<_>>();
+    let of = |paths: &[&str]| paths.iter().map(|path| path.to_string()).collect::<BTreeSet<_>>();
     let modules = BTreeMap::from(
         [
             ("a", of(&["self::b::B"])),

@@ -90,7 +90,10 @@ async fn manifests_are_deployed_compared_pruned_and_undeployed_by_name() {
     assert_eq!(plan.ends(0, &[]).json().len(), 3);
     let report = std::fs::read_to_string(user.folder.path().join("diff.html")).unwrap();
     for text in [&differs.out, &deployed.out, &plan.out, &report] {
-        assert!(!["-secret", "c2Vjb25k", "Zmlyc3Qt", "\x1b"].iter().any(|it| text.contains(it)), "{text}");
+        assert!(
+            !["-secret", "c2Vjb25k", "Zmlyc3Qt", "\x1b"].iter().any(|forbidden| text.contains(forbidden)),
+            "{text}"
+        );
     }
     let maps = config_maps(cluster, &ns).await;
     assert!(maps.get_opt("two").await.unwrap().is_none());
@@ -154,7 +157,8 @@ async fn interrupt_cancels_and_shows_the_summary_and_no_socket_listens() {
     let open =
         std::fs::read_dir(format!("{process}/fd")).unwrap().flatten().filter_map(|fd| fd.path().read_link().ok());
     let open: Vec<_> = open.map(|target| target.display().to_string()).collect();
-    let tables = ["tcp", "tcp6"].map(|it| std::fs::read_to_string(format!("{process}/net/{it}")).unwrap_or_default());
+    let tables = ["tcp", "tcp6"]
+        .map(|protocol| std::fs::read_to_string(format!("{process}/net/{protocol}")).unwrap_or_default());
     let sockets =
         tables.iter().flat_map(|table| table.lines().skip(1)).map(|row| row.split_whitespace().collect::<Vec<_>>());
     let states: Vec<_> =

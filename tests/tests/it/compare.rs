@@ -40,7 +40,7 @@ async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow:
         work.prepare(&admin).await?;
         let objects = folder.write("objects", &work.lines())?;
         let before = patches(cluster).await?;
-        floor(&objects, &file).await?;
+        baseline(&objects, &file).await?;
         assert_eq!(patches(cluster).await? - before, OBJECTS as u64, "PATCHes of the floor");
         work.verify(&admin).await?;
         work.clear(&admin).await?;
@@ -86,13 +86,13 @@ async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Resu
     let executor = Program::Executor.prepare().start().await?;
     let client = Client::connect(&planner.url(), &executor.url()).await?;
     // Built before the measurement.
-    programs::floor().await?;
+    programs::baseline().await?;
 
     let work = Work { namespace: "floor".to_owned(), objects: OBJECTS, shape: Shape::Flat };
     work.prepare(&admin).await?;
     let objects = folder.write("objects", &work.lines())?;
     let before = allocations(cluster).await?;
-    floor(&objects, &file).await?;
+    baseline(&objects, &file).await?;
     let bare = allocations(cluster).await? - before;
     work.verify(&admin).await?;
 
@@ -165,9 +165,9 @@ metadata: {name: shop}
     let log = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{log}");
     let samples: Vec<serde_json::Value> = serde_json::from_slice(&std::fs::read(out.path().join("apps.json"))?)?;
-    let counts = samples
-        .iter()
-        .map(|it| (it["who"].as_str(), it["deployed"]["objects"].as_u64(), it["deployed"]["patches"].as_f64()));
+    let counts = samples.iter().map(|sample| {
+        (sample["who"].as_str(), sample["deployed"]["objects"].as_u64(), sample["deployed"]["patches"].as_f64())
+    });
     // Helm does not upgrade CRDs.
     let expected = [("switchyard", 0.0), ("kubectl", 4.0), ("helm", 3.0)];
     assert_eq!(counts.collect::<Vec<_>>(), expected.map(|(who, patches)| (Some(who), Some(4), Some(patches))), "{log}");
@@ -176,9 +176,9 @@ metadata: {name: shop}
 }
 
 /// Runs the floor with the objects.
-async fn floor(objects: &Path, kubeconfig: &Path) -> anyhow::Result<()> {
-    let mut floor = Command::new(programs::floor().await?);
-    let status = floor.arg(objects).arg("64").arg(kubeconfig).stdout(Stdio::null()).status()?;
+async fn baseline(objects: &Path, kubeconfig: &Path) -> anyhow::Result<()> {
+    let mut baseline = Command::new(programs::baseline().await?);
+    let status = baseline.arg(objects).arg("64").arg(kubeconfig).stdout(Stdio::null()).status()?;
     ensure!(status.success(), "the floor ended with {status}");
     Ok(())
 }

@@ -46,7 +46,7 @@ struct Trial {
 /// Returns both versions of a design. `space` names its namespace, and with a suffix its API group.
 fn versions(space: &str) -> [Design; 2] {
     let group = format!("{space}.example");
-    let definition = format!(
+    let crd = format!(
         "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
          [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, \
          x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
@@ -65,7 +65,7 @@ fn versions(space: &str) -> [Design; 2] {
             ("kubernetes", &gadgets),
             ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
             &[],
-            &definition,
+            &crd,
         );
         let design = add(design, "base", config_map, &[], &format!("data: {{colour: {colour}}}"));
         let design = add(design, "key", ("v1", "Secret"), &["base"], "stringData: {key: value}");

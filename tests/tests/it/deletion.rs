@@ -58,7 +58,7 @@ impl Api {
 
     /// Reports whether the object exists and is not terminating.
     pub(crate) async fn has(&self, object: &Value) -> bool {
-        self.get(object).await.is_some_and(|it| it["metadata"]["deletionTimestamp"].is_null())
+        self.get(object).await.is_some_and(|live| live["metadata"]["deletionTimestamp"].is_null())
     }
 
     /// Creates an object as a backup tool does, with its managed fields if it has any.
@@ -112,7 +112,8 @@ pub(crate) fn path(object: &Value) -> String {
     let version = text(&object["apiVersion"]);
     let metadata = &object["metadata"];
     let root = if version.contains('/') { "apis" } else { "api" };
-    let namespace = metadata["namespace"].as_str().map(|it| format!("/namespaces/{it}")).unwrap_or_default();
+    let namespace =
+        metadata["namespace"].as_str().map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
     let kind = text(&object["kind"]).to_lowercase();
     let plural = if kind.ends_with('s') { "es" } else { "s" };
     format!("/{root}/{version}{namespace}/{kind}{plural}/{}", text(&metadata["name"]))
@@ -152,7 +153,7 @@ pub(crate) fn lease(design: &str) -> Value {
 /// Returns a copy with a value set at a path of keys, separated by spaces.
 pub(crate) fn with(object: &Value, keys: &str, value: impl Into<Value>) -> Value {
     let mut object = object.clone();
-    *keys.split(' ').fold(&mut object, |it, key| &mut it[key]) = value.into();
+    *keys.split(' ').fold(&mut object, |parent, key| &mut parent[key]) = value.into();
     object
 }
 
@@ -188,7 +189,7 @@ impl Request {
     }
 
     pub(crate) fn prune(self) -> Self {
-        self.options(|it| it.set_prune(Prune::Delete))
+        self.options(|options| options.set_prune(Prune::Delete))
     }
 
     pub(crate) fn undeploy(self) -> Self {
@@ -200,11 +201,11 @@ impl Request {
     }
 
     pub(crate) fn default_namespace(self, namespace: &str) -> Self {
-        self.options(|it| it.default_namespace = namespace.into())
+        self.options(|options| options.default_namespace = namespace.into())
     }
 
     fn timeout(self, seconds: i64) -> Self {
-        self.options(|it| it.step_timeout = Some(prost_types::Duration { seconds, nanos: 0 }))
+        self.options(|options| options.step_timeout = Some(prost_types::Duration { seconds, nanos: 0 }))
     }
 
     pub(crate) async fn run(&self, verdict: Verdict) -> Outcome {
@@ -222,8 +223,10 @@ impl Request {
     /// Checks that the dry run, the comparison and the run all report these [`fates`].
     pub(crate) async fn expect(&self, verdict: Verdict, wanted: &[(&Value, &str)]) -> Outcome {
         let world = World::shared().await;
-        let wanted: BTreeMap<_, _> =
-            wanted.iter().map(|(it, fate)| (text(&it["metadata"]["name"]).to_owned(), (*fate).to_owned())).collect();
+        let wanted: BTreeMap<_, _> = wanted
+            .iter()
+            .map(|(object, fate)| (text(&object["metadata"]["name"]).to_owned(), (*fate).to_owned()))
+            .collect();
         let dry = world.run(self.dry()).await;
         assert_eq!(fates(&dry), wanted, "dry run: {:#?}", dry.summary);
         if self.0.operation() != Operation::Undeploy {
@@ -238,12 +241,15 @@ impl Request {
 }
 
 pub(crate) fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &v1::LeftOver> {
-    outcome.events.iter().filter_map(|event| if let Some(Event::LeftOver(it)) = &event.event { Some(it) } else { None })
+    outcome
+        .events
+        .iter()
+        .filter_map(|event| if let Some(Event::LeftOver(left_over)) = &event.event { Some(left_over) } else { None })
 }
 
 /// Returns `REMOVED`, or why the object is kept or was not removed, or else `LEFT`.
 fn fate(change: Change, kept: Option<&v1::KeptObject>, error: Option<&v1::Failure>) -> String {
-    let reason = kept.map(|it| it.reason.clone()).or(error.map(|it| it.reason.clone()));
+    let reason = kept.map(|kept| kept.reason.clone()).or(error.map(|failure| failure.reason.clone()));
     reason.unwrap_or(if change == Change::Removed { "REMOVED" } else { "LEFT" }.into())
 }
 
@@ -252,10 +258,14 @@ fn fates(outcome: &Outcome) -> BTreeMap<String, String> {
     let targets = outcome
         .results
         .iter()
-        .flat_map(|it| it.targets.iter().map(|target| (&it.component.as_ref().unwrap().name, target)));
-    let targets = targets.filter(|(_, it)| it.change() == Change::Removed || it.kept.is_some());
-    let targets = targets.map(|(name, it)| (name.clone(), fate(it.change(), it.kept.as_ref(), None)));
-    let left = left_overs(outcome)
-        .map(|it| (it.object.clone().unwrap().name, fate(it.change(), it.kept.as_ref(), it.error.as_ref())));
+        .flat_map(|result| result.targets.iter().map(|target| (&result.component.as_ref().unwrap().name, target)));
+    let targets = targets.filter(|(_, target)| target.change() == Change::Removed || target.kept.is_some());
+    let targets = targets.map(|(name, target)| (name.clone(), fate(target.change(), target.kept.as_ref(), None)));
+    let left = left_overs(outcome).map(|left_over| {
+        (
+            left_over.object.clone().unwrap().name,
+            fate(left_over.change(), left_over.kept.as_ref(), left_over.error.as_ref()),
+        )
+    });
     targets.chain(left).collect()
 }

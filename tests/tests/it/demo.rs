@@ -30,16 +30,16 @@ static RUNNING: LazyLock<Semaphore> =
 /// A demo whose processes can be recognised by a variable in their environment.
 struct Demo {
     command: Command,
-    mark: String,
+    marker: String,
 }
 
 impl Demo {
     fn new(arguments: &[&str]) -> Self {
-        let mark = format!("DEMO_OF_A_TEST={}", Uuid::new_v4());
-        let (key, value) = mark.split_once('=').expect("it was just put together");
+        let marker = format!("DEMO_OF_A_TEST={}", Uuid::new_v4());
+        let (key, value) = marker.split_once('=').expect("it was just put together");
         let mut command = Command::new(env!("CARGO_BIN_EXE_demo"));
         command.args(arguments).env(key, value).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        Self { command, mark }
+        Self { command, marker }
     }
 
     /// Gets the programs, so that the demo neither builds nor installs any, and waits for its turn.
@@ -68,7 +68,7 @@ impl Demo {
     async fn nothing_is_left(&self) {
         let deadline = Instant::now() + SOON;
         loop {
-            let left = processes_with(&self.mark);
+            let left = processes_with(&self.marker);
             if left.is_empty() {
                 return;
             }
@@ -78,15 +78,15 @@ impl Demo {
     }
 }
 
-/// Returns the command lines of all processes with `mark` in their environment.
-fn processes_with(mark: &str) -> Vec<String> {
+/// Returns the command lines of all processes with `marker` in their environment.
+fn processes_with(marker: &str) -> Vec<String> {
     let processes = fs::read_dir("/proc").expect("this is Linux").flatten().map(|entry| entry.path());
-    let marked = processes.filter(|path| {
+    let matching = processes.filter(|path| {
         let environment = fs::read(path.join("environ")).unwrap_or_default();
-        environment.split(|&byte| byte == 0).any(|variable| variable == mark.as_bytes())
+        environment.split(|&byte| byte == 0).any(|variable| variable == marker.as_bytes())
     });
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).replace('\0', " ");
-    marked.filter_map(|path| fs::read(path.join("cmdline")).ok()).map(text).collect()
+    matching.filter_map(|path| fs::read(path.join("cmdline")).ok()).map(text).collect()
 }
 
 #[track_caller]
@@ -190,7 +190,7 @@ async fn demo_asks_first_shows_both_paths_and_takes_the_design_down_at_the_end()
 
     let (_, undeploy) = text.split_once("\nThe undeploy").unwrap();
     let gone = ["Deployment shop/web ", "NetworkPolicy shop/db-access ", "Deployment shop/db ", "Namespace shop "];
-    assert_in_order(undeploy, &gone.map(|it| format!("deleted     {it}")).each_ref().map(String::as_str));
+    assert_in_order(undeploy, &gone.map(|object| format!("deleted     {object}")).each_ref().map(String::as_str));
     assert_in_order(
         undeploy,
         &["\nThe summary of the undeploy", "succeeded in ", ": 2 absent, 17 deleted", "nothing of the design"],

@@ -17,7 +17,7 @@ const REFUSED: &str = "{data: {'no such key!': x}}";
 
 /// S18, D10, D11, D12; changes are determined from the answer alone.
 #[tokio::test]
-async fn object_carries_the_marks_and_deploying_again_changes_nothing() {
+async fn object_carries_the_ownership_metadata_and_deploying_again_changes_nothing() {
     let pair = Pair::shared().await;
     let namespace = pair.world.east().namespace_for("marks").await.unwrap();
     pair.world.west().client().await.unwrap();
@@ -52,11 +52,11 @@ async fn object_carries_the_marks_and_deploying_again_changes_nothing() {
 
 /// D6, D16, case 23: without declared dependencies, each component comes after those it needs.
 #[tokio::test]
-async fn namespace_definition_and_what_needs_them_come_in_one_design() {
+async fn namespace_crd_and_what_needs_them_come_in_one_design() {
     let pair = Pair::shared().await;
     let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let namespace = format!("whole-{}", &group[..9]);
-    let definition = format!(
+    let crd = format!(
         "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
          [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, \
          x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
@@ -70,12 +70,7 @@ async fn namespace_definition_and_what_needs_them_come_in_one_design() {
             &format!("{{metadata: {{namespace: {namespace}}}, spec: {{size: 3}}}}"),
         )
         .config_map("settings", &namespace, &["one"])
-        .component(
-            &format!("gadgets.{group}"),
-            ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
-            &[],
-            &definition,
-        )
+        .component(&format!("gadgets.{group}"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"), &[], &crd)
         .component(&namespace, ("v1", "Namespace"), &[], "{}")
         .drawing("a note");
     let client = pair.client().await;

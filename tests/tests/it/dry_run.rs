@@ -13,7 +13,7 @@ fn dry(design: &Design, clusters: &[&str]) -> PlanRequest {
     PlanRequest { dry_run: true, ..client::deploy(design.text(), clusters) }
 }
 
-fn definition(group: &str) -> String {
+fn crd(group: &str) -> String {
     format!(
         "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
          [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, \
@@ -23,7 +23,7 @@ fn definition(group: &str) -> String {
 
 /// D20, cases 77, 80, 82, 84: three kinds of answers, and no write without `dryRun`.
 #[tokio::test]
-async fn every_component_is_answered_and_nothing_changes() {
+async fn every_component_gets_a_result_and_nothing_changes() {
     let pair = Pair::shared().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
     let group = format!("d{tag}.example");
@@ -47,7 +47,7 @@ async fn every_component_is_answered_and_nothing_changes() {
             &format!("gadgets.{group}"),
             ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
             &[],
-            &definition(&group),
+            &crd(&group),
         )
         .component("gadget", (&version, "Gadget"), &[], &format!("{{metadata: {{namespace: {existing}}}}}"))
         .component(
@@ -94,7 +94,11 @@ async fn every_component_is_answered_and_nothing_changes() {
     // L11: an object whose namespace is in the design is tried in an existing one, unless that has an object with its name.
     let inside = outcome.target("inside", "east").unwrap();
     assert_eq!((inside.change(), &*inside.object.as_ref().unwrap().namespace), (Change::Created, &*namespace));
-    assert!(inside.warnings.iter().any(|it| it.contains("tried in namespace default")), "{:?}", inside.warnings);
+    assert!(
+        inside.warnings.iter().any(|warning| warning.contains("tried in namespace default")),
+        "{:?}",
+        inside.warnings
+    );
     assert!(
         reported("wrong").contains("no such key!") && reported("wrong").contains("tried in"),
         "{}",
@@ -103,7 +107,7 @@ async fn every_component_is_answered_and_nothing_changes() {
     assert!(reported(&taken).contains(&format!("created by component {namespace}")), "{}", reported(&taken));
     let gadget = outcome.target("gadget", "east").unwrap();
     let checked = format!("as checked against the schema of component gadgets.{group}");
-    assert!(gadget.warnings.iter().any(|it| it.starts_with(&checked)), "{:?}", gadget.warnings);
+    assert!(gadget.warnings.iter().any(|warning| warning.starts_with(&checked)), "{:?}", gadget.warnings);
     let held = outcome.result("further").unwrap().would_be_withheld.clone().unwrap();
     assert_eq!((held.component.as_str(), held.root_component.as_str()), ("behind", "broken"));
     assert!(outcome.result("gadget").unwrap().would_be_withheld.is_none());
@@ -138,14 +142,14 @@ async fn every_component_is_answered_and_nothing_changes() {
 /// L11: objects whose definition is in the design are checked without an API server, with the result that an API server would
 /// give. Then the real one confirms it.
 #[tokio::test]
-async fn objects_of_a_definition_of_the_design_are_checked_against_its_schema() {
+async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
     let pair = Pair::shared().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
     let group = format!("s{tag}.example");
     let namespace = format!("schema-{tag}");
     let schema = "{type: object, properties: {spec: {type: object, required: [size], properties: {size: {type: integer, maximum: 9}, \
                   level: {type: integer, default: 3}, tags: {type: array, items: {type: string}, x-kubernetes-list-type: set}}}}}";
-    let definition = format!(
+    let crd = format!(
         "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
          [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {schema}}}}}]}}}}"
     );
@@ -154,7 +158,7 @@ async fn objects_of_a_definition_of_the_design_are_checked_against_its_schema() 
         &defines,
         ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
         &[],
-        &definition,
+        &crd,
     );
     let cases = [
         ("fine", "v1", namespace.clone(), "{size: 9, tags: [a, b]}", None),

@@ -51,10 +51,10 @@ async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_
     };
 
     let histories =
-        stream::iter(seeds).map(async |seed| place.play(seed).await.map_err(|it| format!("seed {seed}: {it:#}")));
+        stream::iter(seeds).map(async |seed| place.play(seed).await.map_err(|error| format!("seed {seed}: {error:#}")));
     let results: Vec<_> = histories.buffer_unordered(4).collect().await;
 
-    let failed: Vec<_> = results.iter().filter_map(|it| it.clone().err()).collect();
+    let failed: Vec<_> = results.iter().filter_map(|result| result.clone().err()).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n\n"));
     let rolled_back: Vec<_> = results.into_iter().flatten().flatten().collect();
     for kind in KINDS {
@@ -79,7 +79,7 @@ impl Place {
             if dice.percent(50) {
                 let outcome = self.fail(&tag, &next).await?;
                 for result in &outcome.results {
-                    let is_back = result.rolled_back.iter().all(|it| it.outcome() == Outcome::Succeeded);
+                    let is_back = result.rolled_back.iter().all(|target| target.outcome() == Outcome::Succeeded);
                     ensure!(is_back, "{}: {:?}", story(), result.rolled_back);
                 }
                 let differs = differences(&before, &self.state(&tag, &deployed).await, |_| false);
@@ -112,7 +112,7 @@ impl Place {
 
     async fn deploy(&self, tag: &str, version: &Version) -> anyhow::Result<()> {
         let request = Request::of(&design(tag, &version.objects(tag).iter().collect::<Vec<_>>()));
-        let outcome = self.run(request.options(|it| it.recreate_immutable = true)).await?;
+        let outcome = self.run(request.options(|options| options.recreate_immutable = true)).await?;
         let reasons: String = outcome.summary.rows.iter().map(|row| row.because.as_str()).collect();
         ensure!(outcome.verdict() == Verdict::Succeeded, "{reasons}");
         Ok(())
@@ -123,7 +123,7 @@ impl Place {
         let broken = with(&object("ClusterRole", "broken", ""), "metadata labels !", "x");
         let broken = with(&broken, "dependsOn", KINDS.map(str::to_lowercase).to_vec());
         let request = Request::of(&design(tag, &version.objects(tag).iter().chain([&broken]).collect::<Vec<_>>()));
-        let outcome = self.run(request.options(|it| it.set_on_failure(OnFailure::RollBack))).await?;
+        let outcome = self.run(request.options(|options| options.set_on_failure(OnFailure::RollBack))).await?;
         ensure!(outcome.verdict() != Verdict::Succeeded, "the broken component was accepted");
         Ok(outcome)
     }

@@ -6,7 +6,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is how a test reports")]
 
-mod answers;
 mod apply;
 mod clusters;
 mod compare_plan;
@@ -24,6 +23,7 @@ mod reasons;
 mod record;
 mod removal;
 mod requests;
+mod responses;
 mod roll_back;
 mod runs;
 mod secrets;

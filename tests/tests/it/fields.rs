@@ -36,7 +36,8 @@ impl Place {
         let version = text(&object["apiVersion"]);
         let metadata = &object["metadata"];
         let root = if version.contains('/') { "apis" } else { "api" };
-        let namespace = metadata["namespace"].as_str().map(|it| format!("/namespaces/{it}")).unwrap_or_default();
+        let namespace =
+            metadata["namespace"].as_str().map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
         let name = if method == "POST" { String::new() } else { format!("/{}", text(&metadata["name"])) };
         let path = format!("/{root}/{version}{namespace}/{}s{name}{rest}", text(&object["kind"]).to_lowercase());
         let request = http::Request::builder().method(method).uri(&path).header("content-type", content);
@@ -107,8 +108,10 @@ async fn assert_proven(request: &Request, object: &Value) {
 async fn assert_refused(request: &Request, reason: &str, wanted: &str) {
     for request in [request.dry(), request.0.clone()] {
         let outcome = World::shared().await.run(request).await;
-        let error =
-            outcome.targets().find_map(|it| it.error.as_ref()).unwrap_or_else(|| panic!("{:#?}", outcome.results));
+        let error = outcome
+            .targets()
+            .find_map(|target| target.error.as_ref())
+            .unwrap_or_else(|| panic!("{:#?}", outcome.results));
         assert!(error.reason == reason && error.message.contains(wanted), "{error:#?}");
     }
 }
@@ -116,6 +119,9 @@ async fn assert_refused(request: &Request, reason: &str, wanted: &str) {
 #[track_caller]
 fn assert_warn(results: &[TargetResult], texts: &[&str]) {
     for result in results {
-        assert!(result.warnings.iter().any(|it| texts.iter().all(|text| it.contains(text))), "{texts:?}: {result:#?}");
+        assert!(
+            result.warnings.iter().any(|warning| texts.iter().all(|text| warning.contains(text))),
+            "{texts:?}: {result:#?}"
+        );
     }
 }

@@ -47,15 +47,15 @@ const TWO: &str = "clusters:\n- {name: east, labels: {region: eu}}\n- {name: 'we
 
 /// Plans `WEB` with one override for clusters with these labels. Returns the header and the object of each plan.
 async fn planned(labels: &[Value], select: &str, merge: &str) -> Result<Vec<(v1::PlanHeader, Value)>, tonic::Status> {
-    let cluster = |(ix, it): (usize, &Value)| v1::FleetCluster {
+    let cluster = |(ix, labels): (usize, &Value)| v1::FleetCluster {
         name: format!("c{ix}"),
-        labels: serde_json::from_value(it.clone()).unwrap(),
+        labels: serde_json::from_value(labels.clone()).unwrap(),
     };
     let patches = vec![v1::Patch { target: "deployment.apps/web".into(), merge: merge.into(), ..Default::default() }];
     let overrides = vec![v1::Override { select: select.into(), patches, ..Default::default() }];
     let fleet =
         v1::Fleet { clusters: labels.iter().enumerate().map(cluster).collect(), overrides, ..Default::default() };
-    let clusters = fleet.clusters.iter().map(|it| it.name.clone()).collect();
+    let clusters = fleet.clusters.iter().map(|cluster| cluster.name.clone()).collect();
     let fleet = Some(v1::FleetInput { source: Some(Source::Structured(fleet)), values_applied: false });
     let request = PlanRequest { name: "shop".into(), clusters, fleet, ..client::deploy(WEB, &[]) };
     let parts: Vec<_> = Embedded::new(Settings::default()).unwrap().plan(request).await?.try_collect().await?;
@@ -78,8 +78,9 @@ async fn selectors_choose_what_the_api_server_does() {
     let (user, _) = User::of(Sandbox::shared().await.unwrap().east(), "selectors").await;
     user.install(Tool::Kubectl, "kubectl").await;
     let labels = [json!({"a": "x", "in.io/b": "y"}), json!({"a": "y"}), json!({"a": ""}), json!({})];
-    let maps = labels.iter().enumerate().map(|(ix, it)| {
-        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": format!("c{ix}"), "labels": it}}).to_string()
+    let maps = labels.iter().enumerate().map(|(ix, labels)| {
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": format!("c{ix}"), "labels": labels}})
+            .to_string()
     });
     user.write("all.json", &maps.collect::<String>());
     user.run("kubectl create -f all.json").await.ends(0, &[]);

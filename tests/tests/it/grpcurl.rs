@@ -16,7 +16,7 @@ async fn grpcurl() -> std::path::PathBuf {
     Toolbox::get(&[Tool::Grpcurl]).await.unwrap().path(Tool::Grpcurl).unwrap().to_owned()
 }
 
-fn answer(command: &mut Command, input: &str) -> String {
+fn response_of(command: &mut Command, input: &str) -> String {
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
@@ -27,7 +27,7 @@ fn answer(command: &mut Command, input: &str) -> String {
 
 async fn call(address: SocketAddr, method: &str, input: &str) -> String {
     let arguments = ["-plaintext", "-d", "@", &address.to_string(), &format!("switchyard.v1.{method}")];
-    answer(Command::new(grpcurl().await).args(arguments), input)
+    response_of(Command::new(grpcurl().await).args(arguments), input)
 }
 
 #[tokio::test]
@@ -76,19 +76,19 @@ async fn both_services_report_what_they_are_and_how_they_are() {
         (pair.executor.address(), "switchyard.v1.ExecutorService"),
     ] {
         let address = address.to_string();
-        let listed = answer(Command::new(&grpcurl).args(["-plaintext", &address, "list"]), "");
+        let listed = response_of(Command::new(&grpcurl).args(["-plaintext", &address, "list"]), "");
         for wanted in [service, "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection"] {
             assert!(listed.contains(wanted), "{listed}");
         }
         let question = serde_json::json!({"service": service}).to_string();
         let health = ["-plaintext", "-d", &question, &address, "grpc.health.v1.Health/Check"];
-        assert!(answer(Command::new(&grpcurl).args(health), "").contains("SERVING"));
+        assert!(response_of(Command::new(&grpcurl).args(health), "").contains("SERVING"));
         let capabilities = format!("{service}/GetCapabilities");
-        let reported = answer(Command::new(&grpcurl).args(["-plaintext", &address, &capabilities]), "");
+        let reported = response_of(Command::new(&grpcurl).args(["-plaintext", &address, &capabilities]), "");
         assert!(reported.contains(env!("CARGO_PKG_VERSION")) && reported.contains("encoded"), "{reported}");
         // Codes are described without a proto file, too.
         let codes = ["-plaintext", &address, "describe", "switchyard.v1.ErrorReason"];
-        let reported = answer(Command::new(&grpcurl).args(codes), "");
+        let reported = response_of(Command::new(&grpcurl).args(codes), "");
         assert!(reported.contains("ERROR_REASON_RUN_CONFLICT"), "{reported}");
     }
 }

@@ -136,16 +136,17 @@ async fn every_combination_of_the_components_starts_and_passes_its_probes() {
         let documents = str::from_utf8(&output.stdout).unwrap().split("\n---\n");
         let objects: Vec<Value> = documents.map(|text| serde_saphyr::from_str(text).unwrap()).collect();
         for program in [Program::Planner, Program::Executor] {
-            let deployment =
-                objects.iter().find(|it| it["kind"] == "Deployment" && it["metadata"]["name"] == program.name());
+            let deployment = objects
+                .iter()
+                .find(|object| object["kind"] == "Deployment" && object["metadata"]["name"] == program.name());
             let pod = &deployment.unwrap()["spec"]["template"]["spec"];
             let running = secrets.start(program, &serde_json::from_value(pod.clone()).unwrap()).await;
             let container = &pod["containers"][0];
             let probes = [&container["readinessProbe"], &container["livenessProbe"]]
                 .into_iter()
                 .chain(container.get("startupProbe"));
-            for it in probes {
-                assert!(probe(&running, container, it).await, "{chosen}, {program:?}: {it}");
+            for container_probe in probes {
+                assert!(probe(&running, container, container_probe).await, "{chosen}, {program:?}: {container_probe}");
             }
             assert_eq!(running.log().contains(r#""tls":true"#), chosen.contains("teams"), "{chosen}");
             assert_eq!(
@@ -156,7 +157,7 @@ async fn every_combination_of_the_components_starts_and_passes_its_probes() {
                 let metrics = get(&address(&running), "/metrics");
                 let wanted = [chosen.contains("ha") && program == Program::Executor, chosen.contains("teams")];
                 assert_eq!(
-                    ["switchyard_store_up", "switchyard_auth_reviews"].map(|it| metrics.contains(it)),
+                    ["switchyard_store_up", "switchyard_auth_reviews"].map(|metric| metrics.contains(metric)),
                     wanted,
                     "{chosen}"
                 );
@@ -167,7 +168,7 @@ async fn every_combination_of_the_components_starts_and_passes_its_probes() {
 
 /// Calls a probe as the kubelet does, which speaks gRPC only in plaintext.
 async fn probe(running: &Running, container: &Value, probe: &Value) -> bool {
-    let handlers: Vec<_> = probe.as_object().unwrap().iter().filter(|(_, it)| it.is_object()).collect();
+    let handlers: Vec<_> = probe.as_object().unwrap().iter().filter(|(_, field)| field.is_object()).collect();
     let [(kind, handler)] = handlers[..] else { panic!("a probe has one handler: {probe}") };
     let listens = |place: &str| container[place].to_string().contains(&format!("0.0.0.0:{}\"", handler["port"]));
     assert!(listens("args") || listens("env"), "{probe}");
@@ -213,8 +214,8 @@ impl Secrets {
         let mounted = |text: &String| {
             container.volume_mounts.iter().flatten().fold(text.clone(), |text, mount| {
                 let volume = pod.volumes.iter().flatten().find(|volume| volume.name == mount.name).unwrap();
-                let claim = volume.persistent_volume_claim.as_ref().map(|it| &it.claim_name);
-                let Some(name) = volume.secret.as_ref().and_then(|it| it.secret_name.as_ref()).or(claim) else {
+                let claim = volume.persistent_volume_claim.as_ref().map(|source| &source.claim_name);
+                let Some(name) = volume.secret.as_ref().and_then(|secret| secret.secret_name.as_ref()).or(claim) else {
                     return text;
                 };
                 text.replace(&mount.mount_path, files.join(name).to_str().unwrap())
@@ -222,15 +223,17 @@ impl Secrets {
         };
         let mut flags: Vec<_> = container.args.iter().flatten().map(mounted).collect();
         let variables = container.env.iter().flatten().map(|variable| {
-            let reference = variable.value_from.as_ref().and_then(|it| it.secret_key_ref.as_ref());
-            let of_secret = reference.map(|it| std::fs::read_to_string(files.join(&it.name).join(&it.key)).unwrap());
+            let reference = variable.value_from.as_ref().and_then(|source| source.secret_key_ref.as_ref());
+            let of_secret = reference
+                .map(|selector| std::fs::read_to_string(files.join(&selector.name).join(&selector.key)).unwrap());
             (&variable.name, of_secret.or(variable.value.as_ref().map(mounted)).unwrap())
         });
         // On loopback, less is demanded of the flags. So they are first tried as they are, with a port file that cannot be written:
         // the program gets to that only if it accepts them, and then ends before it serves.
         let mut as_rendered = Command::new(program.path().await.unwrap());
-        as_rendered
-            .args(flags.iter().map(|it| if it.starts_with("--listen=0.0.0.0:") { "--listen=0.0.0.0:0" } else { it }));
+        as_rendered.args(
+            flags.iter().map(|flag| if flag.starts_with("--listen=0.0.0.0:") { "--listen=0.0.0.0:0" } else { flag }),
+        );
         let output =
             as_rendered.arg("--port-file=/dev/null/port").env_clear().envs(variables.clone()).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stderr).contains("/dev/null/port"), "{output:?}");
@@ -241,8 +244,8 @@ impl Secrets {
             flags.push(format!("--kubeconfig={}/pod/kubeconfig", files.display()));
         }
         let preparation = flags.iter().fold(program.prepare(), |preparation, flag| preparation.arg(flag));
-        let preparation = variables.fold(preparation, |it, (name, value)| {
-            it.env(name, if value.starts_with("0.0.0.0:") { "127.0.0.1:0" } else { &value })
+        let preparation = variables.fold(preparation, |preparation, (name, value)| {
+            preparation.env(name, if value.starts_with("0.0.0.0:") { "127.0.0.1:0" } else { &value })
         });
         preparation.start_serving().await.unwrap()
     }
@@ -258,7 +261,8 @@ fn queries() -> Vec<(String, String)> {
     let targets = within(&dashboard["panels"], "targets");
     let rules = within(&alerts["groups"], "rules");
     assert!(!targets.is_empty() && !rules.is_empty());
-    let variables = dashboard["templating"]["list"].as_array().unwrap().iter().filter(|it| it["type"] == "query");
+    let variables =
+        dashboard["templating"]["list"].as_array().unwrap().iter().filter(|variable| variable["type"] == "query");
     let texts = (targets.iter().map(|target| (&target["expr"], &target["legendFormat"])))
         .chain(rules.iter().map(|rule| (&rule["expr"], &rule["annotations"])))
         .chain(variables.map(|variable| (&variable["query"], &Value::Null)));
@@ -290,7 +294,9 @@ fn missing(query: &str, text: &str, metrics: &str) -> Vec<String> {
         }
     }
     let filled = text.split("{{").skip(1).map(|rest| rest.split("}}").next().unwrap().trim());
-    let labels = filled.filter(|it| !it.starts_with("$value")).map(|it| it.trim_start_matches("$labels."));
+    let labels = filled
+        .filter(|placeholder| !placeholder.starts_with("$value"))
+        .map(|placeholder| placeholder.trim_start_matches("$labels."));
     wanted.extend(labels.filter(|label| !KNOWN.contains(label)).map(|label| format!("{label}=\"")));
     wanted.retain(|label| !series.iter().any(|line| ["{", ","].iter().any(|c| line.contains(&format!("{c}{label}")))));
     wanted

@@ -106,13 +106,13 @@ async fn server(identity: &Identity, seen: Seen) -> u16 {
             tokio::spawn(async move {
                 let Ok(stream) = accepting.await else { return };
                 let certificate = stream.get_ref().1.peer_certificates().map(|_| "certificate");
-                let answer = hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
+                let handler = hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
                     let token = request.headers().get("authorization").map(|value| value.to_str().unwrap());
                     seen.lock().unwrap().insert(token.or(certificate).unwrap_or("anonymous").to_owned());
                     let refusal = http::Response::builder().status(401).body(String::new()).unwrap();
                     std::future::ready(Ok::<_, Infallible>(refusal))
                 });
-                auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), answer).await.ok();
+                auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), handler).await.ok();
             });
         }
     });
@@ -241,7 +241,8 @@ fn draft(clusters: &[&str]) -> Draft {
 
 async fn executor(kubeconfig: &Path, variables: &[(&str, &str)]) -> (Running, Client) {
     let program = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
-    let running = variables.iter().fold(program, |it, (key, value)| it.env(key, value)).start().await.unwrap();
+    let running =
+        variables.iter().fold(program, |preparation, (key, value)| preparation.env(key, value)).start().await.unwrap();
     let client = Client::connect(&running.url(), &running.url()).await.unwrap();
     (running, client)
 }
@@ -259,7 +260,11 @@ enum By {
 async fn reach(by: By, tools: &Toolbox, kubeconfig: &Path, variables: &[(&str, &str)]) -> String {
     if by == By::Review {
         let planner = tenants::authenticating(Program::Planner.prepare(), kubeconfig, "c");
-        let running = match variables.iter().fold(planner, |it, (key, value)| it.env(key, value)).start_serving().await
+        let running = match variables
+            .iter()
+            .fold(planner, |preparation, (key, value)| preparation.env(key, value))
+            .start_serving()
+            .await
         {
             Ok(running) => running,
             Err(error) => return format!("{error:#}"),
@@ -403,7 +408,8 @@ async fn replaced_token_is_used_and_an_ignored_namespace_and_a_second_user_are_r
     folder.write("config", &format!("{text}- name: east\n  user: {{}}\n")).unwrap();
 
     for (namespace, warns) in [("", true), ("default", true), ("kube-public", false)] {
-        let outcome = run(draft(&["east"]).options(|it| it.default_namespace = namespace.into())).await.unwrap();
+        let outcome =
+            run(draft(&["east"]).options(|options| options.default_namespace = namespace.into())).await.unwrap();
         let warnings = outcome.started().unwrap().warnings.concat();
         assert_eq!(warnings.contains("namespace `mine`"), warns, "{warnings}");
         assert!(warnings.contains("more than one user `east`"), "{warnings}");
@@ -432,7 +438,8 @@ async fn one_url_is_two_clusters_only_if_the_certificates_lead_to_two() {
     let pods = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "a", "image": "a"}]}});
     let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": design},
         "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": pods}});
-    let waiting = Draft::on(&["east"]).design(&design).apply("web", &[], &web).options(|it| it.require_ready = true);
+    let waiting =
+        Draft::on(&["east"]).design(&design).apply("web", &[], &web).options(|options| options.require_ready = true);
     let mut waiting = client.execute(waiting.step_timeout(600_000).seal(), vec![]).await.unwrap();
     waiting.next().await.unwrap();
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": design}});

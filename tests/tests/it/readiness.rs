@@ -155,7 +155,10 @@ async fn wait_that_runs_out_withholds_nothing() {
     assert_eq!(outcome.result("db").unwrap().outcome(), Outcome::Succeeded);
     assert_eq!(readiness(&outcome, "db"), Readiness::Progressing);
     let warnings = &target(&outcome, "db").warnings;
-    assert!(warnings.iter().any(|it| it.contains("no load balancer has assigned it an address")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|warning| warning.contains("no load balancer has assigned it an address")),
+        "{warnings:?}"
+    );
     assert_eq!(target(&outcome, "api").change(), Change::Created);
 }
 
@@ -248,7 +251,7 @@ async fn lost_cause_ends_the_wait() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(readiness(&outcome, "web"), Readiness::Stalled);
     let warnings = &target(&outcome, "web").warnings;
-    assert!(warnings.iter().any(|it| it.contains("ProgressDeadlineExceeded")), "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.contains("ProgressDeadlineExceeded")), "{warnings:?}");
 }
 
 /// Case 60, D23: a cancel ends the wait, and the write counts.
@@ -272,7 +275,7 @@ async fn cancel_interrupts_the_wait_and_not_the_write() {
     assert_eq!(outcome.outcomes()["db"], Outcome::Succeeded);
     assert_eq!(readiness(&outcome, "db"), Readiness::Progressing);
     let warnings = &target(&outcome, "db").warnings;
-    assert!(warnings.iter().any(|it| it.contains("the wait was cancelled")), "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.contains("the wait was cancelled")), "{warnings:?}");
     assert_eq!(outcome.outcomes()["api"], Outcome::Cancelled);
     assert_eq!(outcome.verdict(), Verdict::Cancelled);
 }
@@ -285,10 +288,10 @@ async fn watch_that_died_is_opened_again() {
     let proxy = Proxy::before(world.cluster()).await.unwrap();
     let expired = Canned::refusal(410, "Expired", "too old resource version", Value::Null);
     // Closed at once three times, refused as expired once, and never answered once.
-    proxy.add(Rule::watch("/deployments", Fault::Answer(Canned::status(200))).times(3));
-    proxy.add(Rule::watch("/deployments", Fault::Answer(expired)).times(1));
+    proxy.add(Rule::watch("/deployments", Fault::Respond(Canned::status(200))).times(3));
+    proxy.add(Rule::watch("/deployments", Fault::Respond(expired)).times(1));
     proxy.add(Rule::watch("/deployments", Fault::Ignore).times(1));
-    proxy.add(Rule::get("/deployments/web", Fault::Answer(Canned::refusal(403, "Forbidden", "no", Value::Null))));
+    proxy.add(Rule::get("/deployments/web", Fault::Respond(Canned::refusal(403, "Forbidden", "no", Value::Null))));
     // Ready once its controller has seen it, which only a watch may show. The simulated kubelet has no part in this.
     let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload(&namespace, ", replicas: 0"));
     let began = Instant::now();
@@ -326,7 +329,7 @@ async fn custom_resource_is_ready_when_its_controller_says_so() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("custom").await.unwrap();
     let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
-    let definition = |kind: &str, subresources: &str| {
+    let crd_manifest = |kind: &str, subresources: &str| {
         let plural = format!("{}s", kind.to_lowercase());
         let text = format!(
             "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: {plural}, singular: {}, kind: {kind}}}, versions: \
@@ -337,8 +340,8 @@ async fn custom_resource_is_ready_when_its_controller_says_so() {
         (format!("{plural}.{group}"), text)
     };
     let version = format!("{group}/v1");
-    let with = definition("Engine", "subresources: {status: {}},");
-    let without = definition("Plain", "");
+    let with = crd_manifest("Engine", "subresources: {status: {}},");
+    let without = crd_manifest("Plain", "");
     let own = format!("{{metadata: {{namespace: {namespace}}}}}");
     let crd = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     let design = Design::new()
@@ -372,7 +375,7 @@ async fn ready_counts_only_for_what_was_written() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("said-before").await.unwrap();
     let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
-    let definition = format!(
+    let crd = format!(
         "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: engines, singular: engine, kind: Engine}}, versions: \
          [{{name: v1, served: true, storage: true, subresources: {{status: {{}}}}, schema: {{openAPIV3Schema: {{type: object, \
          x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
@@ -383,12 +386,7 @@ async fn ready_counts_only_for_what_was_written() {
         let own = format!("{{metadata: {{namespace: {namespace}}}, spec: {{size: {size}}}}}");
         versions
             .next_version()
-            .component(
-                &format!("engines.{group}"),
-                ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
-                &[],
-                &definition,
-            )
+            .component(&format!("engines.{group}"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"), &[], &crd)
             .component("quiet", (&version, "Engine"), &[], &own)
             .component("busy", (&version, "Engine"), &[], &own)
     };
@@ -417,7 +415,7 @@ async fn ready_counts_only_for_what_was_written() {
     assert_eq!(readiness(&outcome, "busy"), Readiness::Ready, "{:#?}", outcome.results);
     assert_eq!(readiness(&outcome, "quiet"), Readiness::Unknown, "{:#?}", outcome.results);
     let warnings = &target(&outcome, "quiet").warnings;
-    assert!(warnings.iter().any(|it| it.contains("may be about an earlier generation")), "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.contains("may be about an earlier generation")), "{warnings:?}");
 }
 
 /// Sets the status of an object as a controller would, as soon as it exists.
@@ -459,7 +457,7 @@ async fn what_waits_for_others_by_design_is_ready() {
     let outcome = world.run(waiting(&design, 110)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(readiness(&outcome, "claim"), Readiness::Ready, "{:#?}", outcome.results);
-    assert!(target(&outcome, "claim").warnings.iter().any(|it| it.contains("WaitForFirstConsumer")));
+    assert!(target(&outcome, "claim").warnings.iter().any(|warning| warning.contains("WaitForFirstConsumer")));
     assert_eq!(readiness(&outcome, "front"), Readiness::Ready, "{:#?}", outcome.results);
 }
 

@@ -38,12 +38,12 @@ async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
             kept.map(|pair| pair[0]).collect::<Vec<_>>().join(" ")
         };
         let mut lines: Vec<_> =
-            text.lines().filter(|it| !it.is_empty() && !it.starts_with("run ")).map(without_times).collect();
+            text.lines().filter(|line| !line.is_empty() && !line.starts_with("run ")).map(without_times).collect();
         lines.sort();
         lines
     };
     let session = examples("README.md", "console").concat();
-    let commands: Vec<_> = session.split("\n$ ").skip(1).map(|it| it.split_once('\n').unwrap()).collect();
+    let commands: Vec<_> = session.split("\n$ ").skip(1).map(|exchange| exchange.split_once('\n').unwrap()).collect();
     assert!(commands.iter().any(|(line, _)| line.starts_with("switchyard deploy")), "{session}");
     for (line, printed) in commands {
         // Tests share the cluster, so each deployment needs a name of its own.

@@ -32,7 +32,7 @@ fn at(port: u16) -> SocketAddr {
 }
 
 fn kinds(entries: &[ListModelsResponse]) -> usize {
-    entries.iter().map(|it| it.kinds.len()).sum()
+    entries.iter().map(|entry| entry.kinds.len()).sum()
 }
 
 /// Returns the port of the adapter that gets a component; 0 for the direct path.
@@ -52,7 +52,7 @@ async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_
     let planner = planner(&folder).start_serving().await.unwrap();
     let address = adapter.address();
     register(&server(&planner).unwrap(), address, &entity("mesh", "ConfigMap")).await.unwrap();
-    listed(&planner, "mesh", |it| !it.is_empty()).await.unwrap();
+    listed(&planner, "mesh", |entries| !entries.is_empty()).await.unwrap();
     let (user, namespace) = User::of(Sandbox::shared().await.unwrap().east(), "registered").await;
     user.write(
         "design.yaml",
@@ -93,7 +93,7 @@ async fn replicas_agree_the_latest_address_wins_and_a_restart_loses_nothing() {
         200
     );
     for planner in planners {
-        let entries = listed(&planner, "mesh", |it| it.len() == 2).await.unwrap();
+        let entries = listed(&planner, "mesh", |entries| entries.len() == 2).await.unwrap();
         assert_eq!((kinds(&entries), entries[0].source()), (60, ModelSource::Registration));
         assert!(!planner.stop().await.1.contains("planted"));
     }
@@ -101,7 +101,7 @@ async fn replicas_agree_the_latest_address_wins_and_a_restart_loses_nothing() {
     let again = planner(&folder).start_serving().await.unwrap();
     assert_eq!([port(&again, "mesh", "K0").await, port(&again, "mesh", "K1").await], [2, first.port().into()]);
     register(&server(&again).unwrap(), first, &entity("mesh", "K0")).await.unwrap();
-    let entries = listed(&again, "mesh", |it| it.len() == 1).await.unwrap();
+    let entries = listed(&again, "mesh", |entries| entries.len() == 1).await.unwrap();
     let file = folder.path().join(&entries[0].file);
     let written = fs::metadata(&file).unwrap().modified().unwrap();
     register(&server(&again).unwrap(), first, &entity("mesh", "K7")).await.unwrap();
@@ -132,9 +132,9 @@ async fn registration_takes_nothing_from_the_installation() {
         let request = Request::post(server(&planner).unwrap() + ROUTE);
         assert_eq!(send(request, sent.to_string()).await.unwrap().0, status, "{model} {kind}");
     }
-    let entries = listed(&planner, "", |it| kinds(it) == 5).await.unwrap();
+    let entries = listed(&planner, "", |entries| kinds(entries) == 5).await.unwrap();
     assert_eq!(
-        entries.iter().filter(|it| it.overridden).map(|it| &it.model).collect::<Vec<_>>(),
+        entries.iter().filter(|entry| entry.overridden).map(|entry| &entry.model).collect::<Vec<_>>(),
         ["kubernetes", "own"]
     );
     for (model, kind, _, wanted) in table.into_iter().chain([("unlisted", "A", 0, 0)]) {
@@ -177,7 +177,8 @@ async fn what_cannot_be_registered_is_explained_and_stores_nothing() {
         (Request::post(&url).header("origin", "https://page.example"), 403, "web pages"),
     ];
     let bodies = bodies.map(|(body, status, part)| (Request::post(&url), body, status, part));
-    for (request, body, status, part) in bodies.into_iter().chain(heads.map(|it| (it.0, good.to_string(), it.1, it.2)))
+    for (request, body, status, part) in
+        bodies.into_iter().chain(heads.map(|case| (case.0, good.to_string(), case.1, case.2)))
     {
         let response = send(request, body).await.unwrap();
         assert!(response.0 == status && response.1.contains(part), "{part}: {response:?}");

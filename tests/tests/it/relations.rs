@@ -75,17 +75,17 @@ impl Case {
     }
 
     async fn until_image(&self, workload: &Value, wanted: &str) {
-        until(async || self.api.get(workload).await.is_some_and(|it| image(&it) == wanted)).await;
+        until(async || self.api.get(workload).await.is_some_and(|live| image(&live) == wanted)).await;
     }
 }
 
 pub(crate) fn documents<'a>(objects: impl Iterator<Item = &'a Value>) -> String {
-    objects.map(|it| format!("---\n{it}\n")).collect()
+    objects.map(|object| format!("---\n{object}\n")).collect()
 }
 
 /// Returns a Deployment with one pod that mounts these objects. With the image `never`, the pod finds no node.
 fn workload(deployment: &Value, image: &str, mounted: &[&Value]) -> Value {
-    let volume = |(ix, it): (usize, &&Value)| match (it["kind"].as_str(), &it["metadata"]["name"]) {
+    let volume = |(ix, object): (usize, &&Value)| match (object["kind"].as_str(), &object["metadata"]["name"]) {
         (Some("ConfigMap"), name) => json!({"name": format!("v{ix}"), "configMap": {"name": name}}),
         (Some("Secret"), name) => json!({"name": format!("v{ix}"), "secret": {"secretName": name}}),
         (_, name) => json!({"name": format!("v{ix}"), "persistentVolumeClaim": {"claimName": name}}),

@@ -30,7 +30,7 @@ const RELEASES: [&str; 5] = ["9fe7bad", "1489aae", "b525fc5", "a56267d", "406ff5
 /// Returns the releases from this one on.
 fn since(release: &str) -> impl Iterator<Item = &'static str> {
     assert!(RELEASES.contains(&release), "{release} is no release");
-    RELEASES.into_iter().skip_while(move |it| *it != release)
+    RELEASES.into_iter().skip_while(move |listed| *listed != release)
 }
 
 /// Declares a module with the generated client of a release and its example.
@@ -137,8 +137,8 @@ async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered()
     by_adapter.0.registry.insert(registry).models[0].name = "kubernetes".into();
     for request in [&direct, &by_adapter] {
         let plan = client.plan(request.dry()).await.unwrap();
-        assert!(request.0.registry.is_some() || plan.header.warnings.iter().any(|it| !it.at.is_empty()));
-        assert!(plan.steps.iter().all(|it| it.object.is_some()));
+        assert!(request.0.registry.is_some() || plan.header.warnings.iter().any(|warning| !warning.at.is_empty()));
+        assert!(plan.steps.iter().all(|step| step.object.is_some()));
         let whole = passed_on::<two::PlanHeader, two::PlanStep>(&plan);
         assert!(whole.header == plan.header && whole.steps == plan.steps, "the plan has a field that 1489aae lacks");
         assert_eq!(

@@ -104,8 +104,9 @@ impl Site {
             ] {
                 let request = http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.name));
                 let list: Value = client.request(request.body(Vec::new()).unwrap()).await.unwrap();
-                let shown =
-                    |it: &Value| Some(format!("{}={}", it["metadata"]["name"].as_str()?, it.pointer(field)?.as_str()?));
+                let shown = |object: &Value| {
+                    Some(format!("{}={}", object["metadata"]["name"].as_str()?, object.pointer(field)?.as_str()?))
+                };
                 found.extend(list["items"].as_array().unwrap().iter().filter_map(shown));
             }
             all.push(found.join(" "));
@@ -114,13 +115,13 @@ impl Site {
     }
 
     fn writes(&self, cluster: usize) -> usize {
-        self.proxies[cluster].count(|it| it.is_write() && !it.query.contains("dryRun"))
+        self.proxies[cluster].count(|request| request.is_write() && !request.query.contains("dryRun"))
     }
 }
 
 /// Returns a fleet with one cluster in each stage. `settings` are those of the stages.
 fn fleet(settings: [&str; 3], rest: &str) -> String {
-    let clusters = CLUSTERS.map(|it| format!("- {{name: {it}, labels: {{is: {it}}}}}\n")).concat();
+    let clusters = CLUSTERS.map(|cluster| format!("- {{name: {cluster}, labels: {{is: {cluster}}}}}\n")).concat();
     let stages = [0, 1, 2].map(|ix| {
         format!("- {{name: {}, select: is={}, {}}}\n", ["first", "second", "third"][ix], CLUSTERS[ix], settings[ix])
     });

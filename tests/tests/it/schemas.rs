@@ -23,7 +23,9 @@ fn table(document: &Value) -> BTreeMap<String, Value> {
     let mut table = BTreeMap::new();
     let mut open = Vec::new();
     for (name, schema) in definitions.iter().filter(|(name, _)| name.starts_with("io.k8s.")) {
-        let is_object = schema["properties"]["metadata"]["$ref"].as_str().is_some_and(|it| it.ends_with(".ObjectMeta"));
+        let is_object = schema["properties"]["metadata"]["$ref"]
+            .as_str()
+            .is_some_and(|reference| reference.ends_with(".ObjectMeta"));
         if let (true, Some([kind])) =
             (is_object, schema["x-kubernetes-group-version-kind"].as_array().map(Vec::as_slice))
         {
@@ -53,7 +55,7 @@ fn reduced(schema: &Value, open: &mut Vec<String>) -> Value {
 }
 
 fn type_of(schema: &Value, open: &mut Vec<String>) -> Value {
-    match schema["$ref"].as_str().map(|it| it.trim_start_matches("#/definitions/")) {
+    match schema["$ref"].as_str().map(|reference| reference.trim_start_matches("#/definitions/")) {
         Some(name) if name.ends_with(".Quantity") => return json!({}),
         Some(name) if name.ends_with(".IntOrString") => return json!({"x-kubernetes-int-or-string": true}),
         Some(name) => {
@@ -63,16 +65,16 @@ fn type_of(schema: &Value, open: &mut Vec<String>) -> Value {
         None => {}
     }
     let mut out = Map::new();
-    out.extend(schema.get("type").map(|it| ("type".into(), it.clone())));
+    out.extend(schema.get("type").map(|schema_type| ("type".into(), schema_type.clone())));
     out.extend((schema["format"] == "byte").then(|| ("format".into(), "byte".into())));
     for key in ["items", "additionalProperties"] {
-        out.extend(schema.get(key).map(|it| (key.into(), reduced(it, open))));
+        out.extend(schema.get(key).map(|subschema| (key.into(), reduced(subschema, open))));
     }
     if let Some(properties) = schema["properties"].as_object() {
         let is_status = |key: &str| key == "status" && schema.get("x-kubernetes-group-version-kind").is_some();
         let each = properties
             .iter()
-            .map(|(key, it)| (key.clone(), if is_status(key) { json!({}) } else { reduced(it, open) }));
+            .map(|(key, property)| (key.clone(), if is_status(key) { json!({}) } else { reduced(property, open) }));
         out.insert("properties".into(), each.collect());
     }
     out.into()
@@ -91,8 +93,11 @@ async fn table_knows_every_field_of_the_api_server_with_its_type() {
     assert!(served.len() > 300, "{}", served.len());
 
     // A definition may have been renamed, so both tables are walked from the kinds on.
-    let mut open: Vec<_> =
-        served.iter().filter(|it| it.0.contains(' ')).map(|(key, it)| (key.clone(), it, &ours[key])).collect();
+    let mut open: Vec<_> = served
+        .iter()
+        .filter(|entry| entry.0.contains(' '))
+        .map(|(key, schema)| (key.clone(), schema, &ours[key]))
+        .collect();
     let mut seen = Vec::new();
     let mut wrong = Vec::new();
     while let Some((path, mut theirs, mut known)) = open.pop() {
@@ -115,7 +120,7 @@ async fn table_knows_every_field_of_the_api_server_with_its_type() {
             .as_object()
             .into_iter()
             .flatten()
-            .map(|(key, it)| (key.as_str(), it, &known["properties"][key]));
+            .map(|(key, property)| (key.as_str(), property, &known["properties"][key]));
         let inner =
             ["items", "additionalProperties"].into_iter().filter_map(|key| Some((key, theirs.get(key)?, &known[key])));
         open.extend(fields.chain(inner).map(|(key, theirs, known)| (format!("{path}.{key}"), theirs, known)));

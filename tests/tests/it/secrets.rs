@@ -7,7 +7,7 @@ use switchyard_tests::client::{self, TraceParent};
 use crate::{design::Design, pair::Pair, world::LIMIT};
 
 /// Values that must not appear anywhere; each one is in another place of the design.
-const MARKED: [&str; 6] = [
+const CANARIES: [&str; 6] = [
     "canary-stringdata-0d7f1",
     "canary-data-1d7f1",
     "canary-environment-2d7f1",
@@ -17,9 +17,9 @@ const MARKED: [&str; 6] = [
 ];
 
 #[tokio::test]
-async fn marked_values_are_in_no_result_span_log_line_or_status() {
+async fn canary_values_are_in_no_result_span_log_line_or_status() {
     let pair = Pair::logging_everything().await;
-    let [string_data, data, environment, token, registrant, url] = MARKED;
+    let [string_data, data, environment, token, registrant, url] = CANARIES;
     let encoded = BASE64_STANDARD.encode(data);
     let design = Design::new()
         // The API server refuses each of these and quotes the value.
@@ -59,7 +59,7 @@ async fn marked_values_are_in_no_result_span_log_line_or_status() {
         .unwrap_err();
 
     let complete = |trace: &switchyard_tests::sandbox::Trace| {
-        trace.spans.iter().filter(|it| it.name.starts_with("PATCH secrets ")).count() >= 6
+        trace.spans.iter().filter(|span| span.name.starts_with("PATCH secrets ")).count() >= 6
     };
     pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let spans = pair.world.collector().trace_text(parent.trace_id()).await.unwrap();
@@ -73,7 +73,7 @@ async fn marked_values_are_in_no_result_span_log_line_or_status() {
         ("status of a refused kubeconfig", format!("{exec:?} {:?}", String::from_utf8_lossy(exec.details()))),
     ];
     for (place, text) in &said {
-        for value in MARKED {
+        for value in CANARIES {
             for spelling in [value.to_owned(), BASE64_STANDARD.encode(value)] {
                 if let Some(at) = text.find(&spelling) {
                     let from = text[..at].char_indices().rev().nth(300).map_or(0, |(at, _)| at);

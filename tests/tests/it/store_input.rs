@@ -321,7 +321,8 @@ async fn write_run_in_progress(path: &Path) {
     proxy.add(Rule::patch("/configmaps/second", Fault::Hold(Gate::shut())));
     let kubeconfig = store.folder.write("kubeconfig", &proxy.kubeconfig().to_string()).unwrap();
     let mut executor = store.executor(&[FIXTURE_KEY]).arg("--kubeconfig").arg(kubeconfig).start().await.unwrap();
-    let mut draft = Draft::on(&["east"]).design(&namespace).options(|it| it.set_on_failure(v1::OnFailure::RollBack));
+    let mut draft =
+        Draft::on(&["east"]).design(&namespace).options(|options| options.set_on_failure(v1::OnFailure::RollBack));
     for (position, name) in IN_PROGRESS.into_iter().enumerate() {
         let metadata = json!({"name": name, "namespace": namespace});
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
@@ -344,7 +345,8 @@ async fn write_fixture(store: &Store) {
     let path = store.fixture(SCHEMA);
     if let Some(postgres) = &store.postgres {
         // Comments, psql's commands and settings differ between versions of PostgreSQL.
-        let is_sql = |line: &&str| !line.is_empty() && !["--", "\\", "SET "].iter().any(|it| line.starts_with(it));
+        let is_sql =
+            |line: &&str| !line.is_empty() && !["--", "\\", "SET "].iter().any(|prefix| line.starts_with(prefix));
         let dump = postgres.dump(&store.url).await.unwrap();
         fs::write(path, dump.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect::<String>()).unwrap();
     } else {

@@ -39,7 +39,7 @@ async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_o
     assert!(trace.is_below(run, execute));
     // The run begins once every cluster has been checked.
     let checks: Vec<_> =
-        ["GET /version on east", "GET /version on west"].iter().flat_map(|it| trace.named(it)).collect();
+        ["GET /version on east", "GET /version on west"].iter().flat_map(|name| trace.named(name)).collect();
     assert!(checks.len() == 2 && checks.iter().all(|check| check.end <= run.start), "{}", trace.tree());
     for name in ["step traced-one", "step traced-two"] {
         let step = trace.named(name).next().unwrap_or_else(|| panic!("no span {name}:\n{}", trace.tree()));
@@ -186,11 +186,11 @@ async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
     let (outcome, ()) = tokio::join!(run, end_run_during_renewal);
     outcome.unwrap();
 
-    let is_unanswered =
+    let has_no_response =
         |span: &&Span| span.name.starts_with("PATCH leases") && span.attribute("http.response.status_code").is_none();
-    let complete = |trace: &Trace| trace.spans.iter().any(|span| is_unanswered(&span));
+    let complete = |trace: &Trace| trace.spans.iter().any(|span| has_no_response(&span));
     let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
-    let renewal = trace.spans.iter().find(is_unanswered).unwrap();
+    let renewal = trace.spans.iter().find(has_no_response).unwrap();
     assert!(renewal.attribute("k8s.audit.id").is_some(), "{renewal:?}");
 }
 
@@ -200,7 +200,7 @@ async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
 async fn whole_trace_is_as_the_conventions_say() {
     let pair = Pair::shared().await;
     let proxy = Proxy::before(pair.world.east()).await.unwrap();
-    proxy.add(Rule::patch("/configmaps/again", Fault::Answer(Canned::status(503))).times(1));
+    proxy.add(Rule::patch("/configmaps/again", Fault::Respond(Canned::status(503))).times(1));
     let slow = Adapter::prepare().knob("-hang").start().await.unwrap();
     let configuration = r#"{"metadata": {"namespace": "default"}, "data": {"no key!": "x"}}"#;
     let design = Design::new()

@@ -131,7 +131,7 @@ async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
 
 /// D19, case 72: only objects with the mark of this design are removed.
 #[tokio::test]
-async fn what_does_not_carry_the_designs_mark_is_left_in_place() {
+async fn what_does_not_carry_the_designs_ownership_label_is_left_in_place() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("marked").await.unwrap();
     let design = Design::new().config_map("mine", &namespace, &[]).config_map("bare", &namespace, &[]);
@@ -155,21 +155,21 @@ async fn what_does_not_carry_the_designs_mark_is_left_in_place() {
 
 /// D19, cases 70, 71: definitions and namespaces with objects of others are kept and named, unless `delete_foreign` is set.
 #[tokio::test]
-async fn definition_and_namespace_with_foreign_contents_are_kept_and_named() {
+async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
     let world = World::shared().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
     let group = format!("g{tag}.example");
     let namespace = format!("kept-{tag}");
-    let definition = format!(
+    let crd = format!(
         "{{spec: {{group: {group}, scope: Cluster, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
          [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object}}}}}}]}}}}"
     );
-    let definition_name = format!("gadgets.{group}");
+    let crd_name = format!("gadgets.{group}");
     let design = Design::new().component(&namespace, ("v1", "Namespace"), &[], "{}").component(
-        &definition_name,
+        &crd_name,
         ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
         &[],
-        &definition,
+        &crd,
     );
     let version = format!("{group}/v1");
     let foreign =
@@ -178,7 +178,7 @@ async fn definition_and_namespace_with_foreign_contents_are_kept_and_named() {
     assert_eq!(world.run(deploy(&foreign)).await.verdict(), Verdict::Succeeded);
 
     let kept = world.run(undeploy(&design)).await;
-    for (name, wanted) in [(namespace.as_str(), "configmaps"), (definition_name.as_str(), "gadgets theirs-too")] {
+    for (name, wanted) in [(namespace.as_str(), "configmaps"), (crd_name.as_str(), "gadgets theirs-too")] {
         let failure = kept.target(name, "main").unwrap().error.clone().unwrap();
         assert_eq!(failure.reason, "FOREIGN_CONTENTS", "{}", failure.message);
         assert!(failure.message.contains(wanted), "{}", failure.message);
@@ -334,13 +334,13 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
 
     let down = world.run(undeploy(&design)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
-    for (name, version, _, plural, _, by_answer) in &objects {
+    for (name, version, _, plural, _, proven_by_response) in &objects {
         let root = if version.contains('/') { "apis" } else { "api" };
         let path = format!("/{root}/{version}/namespaces/{namespace}/{plural}/{name}");
         let read = client.request::<serde_json::Value>(http::Request::get(path).body(Vec::new()).unwrap()).await;
         assert!(matches!(&read, Err(kube::Error::Api(status)) if status.code == 404), "{name}: {read:?}");
         let target = down.target(name, "main").unwrap();
-        let evidence = if *by_answer { Evidence::Written } else { Evidence::Read };
+        let evidence = if *proven_by_response { Evidence::Written } else { Evidence::Read };
         assert_eq!((target.change(), target.evidence()), (Change::Removed, evidence), "{target:#?}");
     }
 }

@@ -79,7 +79,7 @@ async fn monitor(admin: &Team) {
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn version_that_is_ready_and_answers_500_never_reaches_the_second_stage() {
+async fn version_that_is_ready_and_responds_with_500_never_reaches_the_second_stage() {
     let Some(node) = Node::shared().await else { return };
     let Ok(program) = Prometheus::program() else { return Prerequisite::Prometheus.skip() };
     node.import(&Image::of_program(IMAGE, program, "0").unwrap()).unwrap();

@@ -9,7 +9,7 @@ use super::{
     drive::drive,
     prepare::{Assumed, Prepared},
     task,
-    work::{Prune, Work},
+    work::{ProjectContext, Prune},
 };
 use crate::{
     approval,
@@ -19,20 +19,20 @@ use crate::{
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
-        changes::Changes,
-        project::{Ending, Recorded, Rollout},
+        changes::MergedChanges,
+        project::{DeploymentRollout, Ending, RecordedRun},
     },
     plan::Plan,
     project::{
         order::reversed,
         records::Records,
-        schedule::{OnFailure, Schedule, Skipped},
+        schedule::{ProjectFailurePolicy, Schedule, Skipped},
     },
     render, rollout,
     run::Method,
 };
 
-impl<'a> Work<'a> {
+impl<'a> ProjectContext<'a> {
     /// Deploys the tasks of the file in the order of their needs, and then deletes what has left it.
     pub(super) async fn deploy_all(&self) -> Result<(), Error> {
         let in_file = self.tasks.iter().filter(|task| task.at.is_some()).count();
@@ -92,7 +92,8 @@ impl<'a> Work<'a> {
     /// `after` counts from the start of the range. With `records`, a deployment is left alone unless they still show it as removed.
     async fn in_order(&self, range: Range<usize>, after: &[Vec<usize>], records: Option<&Records>) {
         let stops = self.subcommand.apply.is_atomic() || self.subcommand.flags.stops_on_failure();
-        let on_failure = if stops && !self.online.rolls_out { OnFailure::Stop } else { OnFailure::Continue };
+        let on_failure =
+            if stops && !self.online.rolls_out { ProjectFailurePolicy::Stop } else { ProjectFailurePolicy::Continue };
         let work = async |offset: usize| {
             let position = range.start + offset;
             if records.is_some_and(|records| !self.is_still_removed(position, records)) {
@@ -147,7 +148,7 @@ impl<'a> Work<'a> {
 
     fn set_ending(&self, position: usize, exit: Exit) {
         let mut row = self.row(position);
-        let has_results = |recorded: &Recorded| !recorded.run().left_overs.is_empty() || recorded.has_written();
+        let has_results = |recorded: &RecordedRun| !recorded.run().left_overs.is_empty() || recorded.has_written();
         let of_success = if self.undeploys(position) {
             if row.runs.iter().any(has_results) { Ending::Undeployed } else { Ending::Absent }
         } else if !row.has_written() {
@@ -192,7 +193,7 @@ impl<'a> Work<'a> {
                 return self.execute(position, &session, (origin, plan), Some(&unchanged)).await;
             }
             let RolledOut { view, diffs, exit, was_open } = staged.roll_out(&session, origin, self.asks).await?;
-            self.row(position).rollout = Some(Rollout { view, diffs, was_open });
+            self.row(position).rollout = Some(DeploymentRollout { view, diffs, was_open });
             return Ok(exit);
         }
         if is_postponed && preview.is_none() {
@@ -208,8 +209,8 @@ impl<'a> Work<'a> {
         position: usize,
         session: &Session<'_>,
         plan: &Plan,
-        approved: Option<Recorded>,
-    ) -> Option<Recorded> {
+        approved: Option<RecordedRun>,
+    ) -> Option<RecordedRun> {
         let task = &self.tasks[position];
         let has_passed = |cluster: &String| {
             let found = self.online.records.find(task.place(), cluster);
@@ -231,11 +232,12 @@ impl<'a> Work<'a> {
         }
         let preview = match approved {
             Some(approved) => approved,
-            None => {
-                Recorded { steps: Vec::new(), events: session.preview(plan, Method::Compare, Format::Text).await.ok()? }
-            }
+            None => RecordedRun {
+                steps: Vec::new(),
+                events: session.preview(plan, Method::Compare, Format::Text).await.ok()?,
+            },
         };
-        let needs_approval = Changes::of(&preview.run()).needs_approval();
+        let needs_approval = MergedChanges::of(&preview.run()).needs_approval();
         if needs_approval { None } else { Some(preview) }
     }
 

@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio_util::sync::CancellationToken;
 
-use crate::project::schedule::{Command, Event, Schedule, Skipped};
+use crate::project::schedule::{Event, Schedule, ScheduleCommand, Skipped};
 
 /// Calls `work` for each deployment that the schedule starts; it reports whether those that wait for it can go on. `skip` gets the
 /// others. The work in progress sees `stop` itself, and is waited for.
@@ -21,10 +21,10 @@ pub(super) async fn drive(
         is_interrupted |= event == Event::Interrupted;
         for command in schedule.handle(event) {
             match command {
-                Command::Start(position) => running.push(async move {
+                ScheduleCommand::Start(position) => running.push(async move {
                     if work(position).await { Event::Succeeded(position) } else { Event::Failed(position) }
                 }),
-                Command::Skip(position, why) => skip(position, why),
+                ScheduleCommand::Skip(position, why) => skip(position, why),
             }
         }
         event = tokio::select! {

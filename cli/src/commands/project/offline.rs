@@ -6,59 +6,60 @@ use switchyard_proto::v1::{ObjectIdentity, PlanStep};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    prepare::{Online, Preparation, Preparer, Target},
-    task::{self, Task, Tasks},
+    prepare::{Online, Preparation, Preparer, RenderTarget},
+    task::{self, DeploymentTask, Tasks},
 };
 use crate::{
     args::{self, Input, Offline, Output, PlanFormat, Render},
     commands::{plan, render::print, session::Recording},
     connect::{self, Executor},
-    deployment::Source,
+    deployment::DeploymentSource,
     error::{Error, Exit},
     interrupt::interruptible,
     picture,
     plan::Plan,
-    project::{Extent, Files, Project},
+    project::{Extent, Project, ProjectFiles},
     render::{self, Screen, json, project::Planned},
     sops::{Sops, WithoutKey},
 };
 
 /// A command that writes nothing.
-struct Reading<'a> {
+struct OfflineCommand<'a> {
     input: &'a Input,
-    flags: &'a args::Project,
+    flags: &'a args::ProjectArgs,
     offline: &'a Offline,
     kubeconfig: Option<&'a Path>,
-    purpose: Purpose,
+    purpose: OfflineVerb,
     is_json: bool,
     screen: &'a Screen,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum OfflineVerb {
     Validate,
     Plan,
     Render,
 }
 
 /// A project with the input of its deployments.
-struct Read<'a> {
+struct LoadedProject<'a> {
     project: Project<'a>,
     clusters: Vec<String>,
-    tasks: Vec<Task>,
+    tasks: Vec<DeploymentTask>,
 }
 
 pub(super) async fn validate(
     input: &Input,
-    flags: &args::Project,
+    flags: &args::ProjectArgs,
     offline: &Offline,
     output: Output,
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let is_json = output.is_json();
-    let reading = Reading { input, flags, offline, kubeconfig: None, purpose: Purpose::Validate, is_json, screen };
+    let reading =
+        OfflineCommand { input, flags, offline, kubeconfig: None, purpose: OfflineVerb::Validate, is_json, screen };
     let read = reading.read().await?;
-    let plans = reading.plans(&read, Target::Offline(offline)).await?;
+    let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
     for (task, plan) in read.tasks.iter().zip(&plans) {
         if let Some(strategy) = read.project.fleet().strategy(&task.clusters) {
             plan::check_stages(&strategy, plan, &task.screen)
@@ -76,15 +77,16 @@ pub(super) async fn validate(
 
 pub(super) async fn plan(
     input: &Input,
-    flags: &args::Project,
+    flags: &args::ProjectArgs,
     offline: &Offline,
     format: PlanFormat,
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let is_json = format == PlanFormat::Json;
-    let reading = Reading { input, flags, offline, kubeconfig: None, purpose: Purpose::Plan, is_json, screen };
+    let reading =
+        OfflineCommand { input, flags, offline, kubeconfig: None, purpose: OfflineVerb::Plan, is_json, screen };
     let read = reading.read().await?;
-    let plans = reading.plans(&read, Target::Offline(offline)).await?;
+    let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
     if let Some(strategy) = read.project.fleet().strategy(&read.clusters) {
         plan::show_stages(strategy, format, screen);
     }
@@ -111,11 +113,12 @@ pub(super) async fn render(flags: &Render, screen: &Screen, stop: &CancellationT
     let Render { input, project, without_cluster: offline, output, .. } = flags;
     let is_json = output.is_json();
     let kubeconfig = flags.kubeconfig.as_deref();
-    let reading = Reading { input, flags: project, offline, kubeconfig, purpose: Purpose::Render, is_json, screen };
+    let reading =
+        OfflineCommand { input, flags: project, offline, kubeconfig, purpose: OfflineVerb::Render, is_json, screen };
     let read = interruptible(stop, reading.read()).await?;
-    let has_chart = read.tasks.iter().any(|task| matches!(task.inputs.source, Source::Chart(_)));
+    let has_chart = read.tasks.iter().any(|task| matches!(task.inputs.source, DeploymentSource::Chart(_)));
     let plans = if flags.offline || offline.describes_cluster() || !has_chart {
-        interruptible(stop, reading.plans(&read, Target::Offline(offline))).await?
+        interruptible(stop, reading.plans(&read, RenderTarget::Offline(offline))).await?
     } else {
         let executor =
             interruptible(stop, Executor::for_revisions(None, kubeconfig, flags.lock_namespace.as_deref())).await?;
@@ -129,7 +132,7 @@ pub(super) async fn render(flags: &Render, screen: &Screen, stop: &CancellationT
             let recording = Recording::default();
             let online =
                 Online { executor: &executor, records: &records, dry_run: false, recording, rolls_out: false, stop };
-            reading.plans(&read, Target::Clusters(online)).await
+            reading.plans(&read, RenderTarget::Clusters(online)).await
         };
         let ended = interruptible(stop, rendering).await;
         executor.finish(ended).await?
@@ -143,11 +146,12 @@ pub(super) async fn render(flags: &Render, screen: &Screen, stop: &CancellationT
     Ok(Exit::Done)
 }
 
-impl<'a> Reading<'a> {
-    async fn read(&self) -> Result<Read<'a>, Error> {
+impl<'a> OfflineCommand<'a> {
+    async fn read(&self) -> Result<LoadedProject<'a>, Error> {
         let &Self { input, flags, is_json, screen, .. } = self;
-        let without_key = if self.purpose == Purpose::Render { WithoutKey::Fail } else { WithoutKey::UsePlaceholders };
-        let mut files = Files::new(flags.file(), Sops::new(without_key, screen), is_json, screen);
+        let without_key =
+            if self.purpose == OfflineVerb::Render { WithoutKey::Fail } else { WithoutKey::UsePlaceholders };
+        let mut files = ProjectFiles::new(flags.file(), Sops::new(without_key, screen), is_json, screen);
         let project = Project::read(flags, Extent::All, &mut files).await?;
         project.check_selectors(input.is_strict(), &files)?;
         let clusters = self.clusters(&project).await?;
@@ -157,9 +161,9 @@ impl<'a> Reading<'a> {
             &mut files,
             async |one, files| project.describe(one.declared, &one.clusters, false, files).await,
             |_, described, request| {
-                request.check_schemas = self.purpose == Purpose::Validate;
+                request.check_schemas = self.purpose == OfflineVerb::Validate;
                 described.options.add_to(request.options.get_or_insert_default());
-                if let Source::Chart(chart) = &mut described.source {
+                if let DeploymentSource::Chart(chart) = &mut described.source {
                     chart.helm.clone_from(&self.offline.helm);
                     chart.kubeconfig = self.kubeconfig.map(Path::to_owned);
                 }
@@ -167,7 +171,7 @@ impl<'a> Reading<'a> {
         );
         let tasks = tasks.await?;
         project.check_vars()?;
-        Ok(Read { project, clusters, tasks })
+        Ok(LoadedProject { project, clusters, tasks })
     }
 
     /// Returns the clusters of the environment. A pattern stands for its own if the kubeconfig lacks them.
@@ -185,7 +189,7 @@ impl<'a> Reading<'a> {
         Ok(members.await.unwrap_or(names))
     }
 
-    async fn plans(&self, read: &Read<'_>, target: Target<'_>) -> Result<Vec<Plan>, Error> {
+    async fn plans(&self, read: &LoadedProject<'_>, target: RenderTarget<'_>) -> Result<Vec<Plan>, Error> {
         let planner = connect::planner(self.input).await?;
         let preparer =
             Preparer { project: &read.project, planner: &planner, target, is_json: self.is_json, screen: self.screen };
@@ -201,8 +205,8 @@ impl<'a> Reading<'a> {
     }
 }
 
-fn planned<'t>(tasks: &'t [Task], plans: &[Plan]) -> Vec<Planned<'t>> {
-    let one = |(task, plan): (&'t Task, &Plan)| Planned {
+fn planned<'t>(tasks: &'t [DeploymentTask], plans: &[Plan]) -> Vec<Planned<'t>> {
+    let one = |(task, plan): (&'t DeploymentTask, &Plan)| Planned {
         name: &task.name,
         namespace: &task.namespace,
         clusters: &task.clusters,

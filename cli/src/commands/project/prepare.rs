@@ -10,7 +10,7 @@ use switchyard_proto::{
 };
 use tokio::sync::SetOnce;
 
-use super::task::{Task, count_problems};
+use super::task::{DeploymentTask, count_problems};
 use crate::{
     args::Offline,
     chart::{Questions, output::Api},
@@ -19,12 +19,12 @@ use crate::{
         session::{Recording, refuse_old_executor},
     },
     connect::{Executor, Planner},
-    deployment::{Calls, Inputs, Source, origin::Origin, refuse_releases, show_problems},
+    deployment::{Calls, DeploymentSource, Inputs, origin::Origin, refuse_releases, show_problems},
     error::{Error, Exit},
     plan::Plan,
     project::{
         Project,
-        objects::{Holders, Provided},
+        objects::{ObjectOwners, Provided},
         order::all_needs,
         records::Records,
     },
@@ -38,14 +38,14 @@ const AT_ONCE: usize = 16;
 pub(super) struct Preparer<'a> {
     pub(super) project: &'a Project<'a>,
     pub(super) planner: &'a Planner,
-    pub(super) target: Target<'a>,
+    pub(super) target: RenderTarget<'a>,
     pub(super) is_json: bool,
     pub(super) screen: &'a Screen,
 }
 
 /// What charts are rendered for.
 #[derive(Clone, Copy)]
-pub(super) enum Target<'a> {
+pub(super) enum RenderTarget<'a> {
     Offline(&'a Offline),
     Clusters(Online<'a>),
 }
@@ -84,7 +84,7 @@ pub(super) enum Preparation<'a> {
 pub(super) struct Preparations<'a> {
     pub(super) each: Vec<Preparation<'a>>,
     pub(super) provided: Vec<Provided>,
-    pub(super) holders: Holders,
+    pub(super) owners: ObjectOwners,
 }
 
 /// What a chart is told beside what its clusters say.
@@ -108,13 +108,13 @@ impl<'a> Preparer<'a> {
     /// `is_whole` says whether these are all deployments on all clusters.
     pub(super) async fn all(
         &self,
-        tasks: &'a [Task],
-        refusal: impl Fn(&Task) -> Option<Error>,
+        tasks: &'a [DeploymentTask],
+        refusal: impl Fn(&DeploymentTask) -> Option<Error>,
         is_whole: bool,
     ) -> Result<Preparations<'a>, Error> {
         let needs: Vec<_> = tasks.iter().map(|task| task.needs.clone()).collect();
         let provided: Vec<_> = tasks.iter().map(|_| SetOnce::new()).collect();
-        let one = async |(position, task): (usize, &'a Task)| {
+        let one = async |(position, task): (usize, &'a DeploymentTask)| {
             let earlier = all_needs(&needs, &[position]).into_iter().map(|need| (&tasks[need], &provided[need]));
             task.screen.show_activity("planning");
             let preparation = match refusal(task) {
@@ -144,26 +144,30 @@ impl<'a> Preparer<'a> {
             return Err(Error::Problems(problems));
         }
         let provided: Vec<_> = provided.into_iter().map(|own| own.into_inner().unwrap_or_default()).collect();
-        let mut holders = Holders::new(provided.iter());
-        let mut problems = self.clashes(tasks, &each, &mut holders);
+        let mut owners = ObjectOwners::new(provided.iter());
+        let mut problems = self.clashes(tasks, &each, &mut owners);
         if is_whole {
             problems.extend(missed_by_all(tasks, &each));
         }
         if problems.is_empty() {
-            Ok(Preparations { each, provided, holders })
+            Ok(Preparations { each, provided, owners })
         } else {
             Err(show_problems(&problems, &[], self.is_json, self.screen))
         }
     }
 
     /// Prepares a task before its `needs` have run.
-    async fn first(&self, task: &'a Task, needs: Vec<(&Task, &SetOnce<Provided>)>) -> Result<Preparation<'a>, Error> {
+    async fn first(
+        &self,
+        task: &'a DeploymentTask,
+        needs: Vec<(&DeploymentTask, &SetOnce<Provided>)>,
+    ) -> Result<Preparation<'a>, Error> {
         let questions = questions(&task.inputs).await?;
         let mut assumed = Assumed { has_current_records: true, ..Assumed::default() };
         let mut has_new_need = false;
         for (need, provided) in needs {
             for cluster in task.clusters.iter().filter(|cluster| need.clusters.contains(cluster)) {
-                if matches!(self.target, Target::Clusters(online) if online.records.is_deployed(need.place(), cluster))
+                if matches!(self.target, RenderTarget::Clusters(online) if online.records.is_deployed(need.place(), cluster))
                 {
                     continue;
                 }
@@ -177,7 +181,8 @@ impl<'a> Preparer<'a> {
                 }
             }
         }
-        let may_lack_an_object = has_new_need && questions.for_objects && matches!(self.target, Target::Clusters(_));
+        let may_lack_an_object =
+            has_new_need && questions.for_objects && matches!(self.target, RenderTarget::Clusters(_));
         match self.one(task, assumed).await {
             Ok(prepared) => Ok(Preparation::Ready(Box::new(prepared))),
             Err(error) if may_lack_an_object && is_failure_of_a_template(&error) => Ok(Preparation::Deferred(error)),
@@ -186,35 +191,35 @@ impl<'a> Preparer<'a> {
         }
     }
 
-    pub(super) async fn one(&self, task: &'a Task, assumed: Assumed) -> Result<Prepared<'a>, Error> {
+    pub(super) async fn one(&self, task: &'a DeploymentTask, assumed: Assumed) -> Result<Prepared<'a>, Error> {
         let map = self.screen.source_map();
         let mut inputs = task.inputs.clone();
         let questions = questions(&inputs).await?;
         let mut staged = None;
-        if let Target::Clusters(online) = self.target {
+        if let RenderTarget::Clusters(online) = self.target {
             staged = self.stages(&mut inputs, assumed.unplanned, online)?;
             find_by_name(task, &mut inputs, online).await?;
-            if let Source::Chart(chart) = &mut inputs.source {
+            if let DeploymentSource::Chart(chart) = &mut inputs.source {
                 let listed = online.records.listed(task.place(), &inputs.request.clusters);
                 chart.records = if assumed.has_current_records { listed } else { None };
             }
         }
-        if let Source::Chart(chart) = &mut inputs.source {
+        if let DeploymentSource::Chart(chart) = &mut inputs.source {
             chart.provided_apis = assumed.provided_apis;
         }
         inputs.request.fleet = task.changes.clone().without_environment().fleet(map);
         inputs.request.one_plan = inputs.request.fleet.is_some();
         let planner = self.planner;
         let mut origin = match self.target {
-            Target::Offline(offline) => inputs.offline_origin(planner, offline).await?,
-            Target::Clusters(Online { executor, stop, .. }) => {
+            RenderTarget::Offline(offline) => inputs.offline_origin(planner, offline).await?,
+            RenderTarget::Clusters(Online { executor, stop, .. }) => {
                 inputs.origin(Calls { planner, executor, is_json: self.is_json, screen: &task.screen, stop }).await?
             }
         };
         let misses = self.add_environment(task, &mut origin).await;
         let plan = match self.target {
-            Target::Offline(_) => origin.plan(false, self.is_json, &task.screen).await?,
-            Target::Clusters(online) => {
+            RenderTarget::Offline(_) => origin.plan(false, self.is_json, &task.screen).await?,
+            RenderTarget::Clusters(online) => {
                 // A rollout decides that for itself.
                 if staged.is_none() {
                     online.recording.apply(&mut origin);
@@ -234,12 +239,12 @@ impl<'a> Preparer<'a> {
         mut unplanned: Vec<UnplannedCluster>,
         online: Online<'_>,
     ) -> Result<Option<Staged>, Error> {
-        if !online.rolls_out || matches!(inputs.source, Source::Name) {
+        if !online.rolls_out || matches!(inputs.source, DeploymentSource::Name) {
             return Ok(None);
         }
         let strategy = self.project.fleet().strategy(&inputs.request.clusters).unwrap_or_default();
         // helm needs the cluster to render a chart.
-        if matches!(inputs.source, Source::Chart(_)) {
+        if matches!(inputs.source, DeploymentSource::Chart(_)) {
             unplanned.extend(unread(online.records));
         }
         let mut known = BTreeSet::new();
@@ -249,7 +254,7 @@ impl<'a> Preparer<'a> {
     }
 
     /// Adds the patches and images of the environment that hit something, and returns the problems of the others.
-    async fn add_environment(&self, task: &Task, origin: &mut Origin<'_>) -> Vec<(At, Problem)> {
+    async fn add_environment(&self, task: &DeploymentTask, origin: &mut Origin<'_>) -> Vec<(At, Problem)> {
         let mut changes = task.changes.clone();
         let mut misses = Vec::new();
         if changes.of_environment().next().is_none() {
@@ -272,15 +277,16 @@ impl<'a> Preparer<'a> {
     }
 
     /// Returns a problem for each object that two deployments hold.
-    fn clashes(&self, tasks: &[Task], each: &[Preparation<'_>], holders: &mut Holders) -> Vec<Problem> {
+    fn clashes(&self, tasks: &[DeploymentTask], each: &[Preparation<'_>], owners: &mut ObjectOwners) -> Vec<Problem> {
         const MOST: usize = 20;
         let map = self.screen.source_map();
-        let shares =
-            |task: &Task| task.inputs.request.options.as_ref().is_some_and(|own| own.existing() == Existing::Share);
+        let shares = |task: &DeploymentTask| {
+            task.inputs.request.options.as_ref().is_some_and(|own| own.existing() == Existing::Share)
+        };
         let mut problems = Vec::new();
         for (position, (task, preparation)) in tasks.iter().zip(each).enumerate() {
             let Some((prepared, at)) = preparation.ready().zip(task.at) else { continue };
-            for clash in holders.add(position, &prepared.plan) {
+            for clash in owners.add(position, &prepared.plan) {
                 let first = &tasks[clash.first];
                 if problems.len() >= MOST || (shares(task) && (shares(first) || task.needs.contains(&clash.first))) {
                     continue;
@@ -304,7 +310,7 @@ pub(super) fn unread(records: &Records) -> Vec<UnplannedCluster> {
 }
 
 async fn questions(inputs: &Inputs) -> Result<Questions, Error> {
-    let Source::Chart(chart) = &inputs.source else { return Ok(Questions::default()) };
+    let DeploymentSource::Chart(chart) = &inputs.source else { return Ok(Questions::default()) };
     Ok(chart.fetch().await?.questions(inputs.groups.iter().flat_map(|group| &group.overrides)).await)
 }
 
@@ -316,11 +322,11 @@ fn is_failure_of_a_template(error: &Error) -> bool {
 
 /// Points a request without files at the recorded deployment, and refuses to undeploy a release of Helm.
 async fn find_by_name(
-    task: &Task,
+    task: &DeploymentTask,
     inputs: &mut Inputs,
     Online { executor, records, .. }: Online<'_>,
 ) -> Result<(), Error> {
-    if !matches!(inputs.source, Source::Name) {
+    if !matches!(inputs.source, DeploymentSource::Name) {
         return Ok(());
     }
     let request = &mut inputs.request;
@@ -337,7 +343,7 @@ async fn find_by_name(
 }
 
 /// Returns the problems of the environment's patches and images that hit nothing in any deployment.
-fn missed_by_all(tasks: &[Task], each: &[Preparation<'_>]) -> Vec<Problem> {
+fn missed_by_all(tasks: &[DeploymentTask], each: &[Preparation<'_>]) -> Vec<Problem> {
     let all = each.iter().filter_map(Preparation::ready).flat_map(|prepared| &prepared.misses);
     let mut missed: BTreeMap<_, _> = all.cloned().collect();
     for (task, preparation) in tasks.iter().zip(each) {

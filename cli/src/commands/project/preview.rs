@@ -11,14 +11,14 @@ use tokio::sync::SetOnce;
 
 use super::{
     prepare::{self, Assumed},
-    work::{Prune, Work},
+    work::{ProjectContext, Prune},
 };
 use crate::{
     args::Format,
     error::Error,
     model::{
         names::target_name,
-        project::{Ending, Recorded},
+        project::{Ending, RecordedRun},
     },
     plan::Plan,
     project::objects::Provided,
@@ -28,7 +28,7 @@ use crate::{
 /// The steps that a deployment would write, each with its cluster.
 type Written = HashSet<(String, String)>;
 
-impl Work<'_> {
+impl ProjectContext<'_> {
     /// Gives each row its preview. With the `format` of JSON, the events are printed.
     pub(super) async fn preview_all(&self, provided: &[Provided], method: Method, format: Format) -> Result<(), Error> {
         let written: Vec<_> = self.tasks.iter().map(|_| SetOnce::<Written>::new()).collect();
@@ -72,7 +72,7 @@ impl Work<'_> {
                     .preview(&plan, Method::Compare, Format::Text)
                     .await
                     .ok()?;
-                Some(Recorded { steps: Vec::new(), events })
+                Some(RecordedRun { steps: Vec::new(), events })
             };
             match comparing.await {
                 Some(mut compared) => self.foresee_other_deployments(position, &mut compared),
@@ -105,7 +105,7 @@ impl Work<'_> {
         provided: &[Provided],
         written: &[SetOnce<Written>],
         (method, format): (Method, Format),
-    ) -> Result<Option<Recorded>, Error> {
+    ) -> Result<Option<RecordedRun>, Error> {
         let Some(mut plan) = self.plan_for_preview(position).await? else { return Ok(None) };
         let mut sources = by_cluster(&plan);
         let before = sources.clone();
@@ -125,7 +125,7 @@ impl Work<'_> {
             self.preparer.screen.say_once(why);
         }
         let events = self.session(position, self.online.stop).preview(&plan, method, format).await?;
-        Ok(Some(Recorded { steps: plan.steps, events }))
+        Ok(Some(RecordedRun { steps: plan.steps, events }))
     }
 
     async fn plan_for_preview(&self, position: usize) -> Result<Option<Plan>, Error> {
@@ -140,13 +140,13 @@ impl Work<'_> {
     }
 
     /// Corrects what a preview says of left-overs whose fate depends on another deployment, and postpones their prune.
-    pub(super) fn foresee_other_deployments(&self, position: usize, preview: &mut Recorded) {
+    pub(super) fn foresee_other_deployments(&self, position: usize, preview: &mut RecordedRun) {
         // These go before it, or before a prune that is postponed.
         let goes_first = |other: usize| self.tasks[other].at.is_none() || self.needs[other].contains(&position);
         let others_delete = (0..self.tasks.len()).any(|other| other != position && goes_first(other));
         for response in &mut preview.events {
             let Some(Event::LeftOver(left_over)) = &mut response.event else { continue };
-            let holder = left_over.object.as_ref().and_then(|object| self.holders.of(&left_over.cluster, object));
+            let holder = left_over.object.as_ref().and_then(|object| self.owners.of(&left_over.cluster, object));
             // A preview in which another object would fail deletes nothing, but the run may get further.
             if let Some(holder) = holder.filter(|&holder| holder != position) {
                 keep_for(left_over, &self.tasks[holder].name);

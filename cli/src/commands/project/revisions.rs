@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     drive::drive,
-    work::{Prune, Work},
+    work::{ProjectContext, Prune},
 };
 use crate::{
     approval,
@@ -15,21 +15,21 @@ use crate::{
     error::{Error, Exit},
     model::{
         names::{REVISION, ROLLBACK_TO, object_label, target_name},
-        project::{Ending, Row},
+        project::{DeploymentRow, Ending},
     },
     project::{
         order::reversed,
         records::Records,
-        schedule::{OnFailure, Schedule},
+        schedule::{ProjectFailurePolicy, Schedule},
     },
-    revisions::{self, Chosen},
+    revisions::{self, ClusterRevision},
 };
 
-impl Work<'_> {
+impl ProjectContext<'_> {
     /// Takes back what the first `count` tasks have upgraded, each after those that need it.
     pub(super) async fn roll_back_all(&self, count: usize) {
         let has_deployed =
-            |row: &Row| matches!(row.ending, Ending::Installed | Ending::Upgraded | Ending::WithinBudget);
+            |row: &DeploymentRow| matches!(row.ending, Ending::Installed | Ending::Upgraded | Ending::WithinBudget);
         if !(0..count).any(|position| has_deployed(&self.row(position))) {
             return;
         }
@@ -50,7 +50,7 @@ impl Work<'_> {
         };
         self.preparer.screen.begin_progress(count as u64);
         drive(
-            Schedule::new(&reversed(&self.needs[..count]), self.at_once, OnFailure::Continue),
+            Schedule::new(&reversed(&self.needs[..count]), self.at_once, ProjectFailurePolicy::Continue),
             &stop,
             work,
             |_, _| {},
@@ -107,7 +107,7 @@ impl Work<'_> {
         position: usize,
         cluster: &'r str,
         now: &'r Records,
-    ) -> Result<Option<Chosen<'r>>, Error> {
+    ) -> Result<Option<ClusterRevision<'r>>, Error> {
         let place = self.tasks[position].place();
         let refuse = |why: &str| Err(Error::Cluster(format!("it keeps the new version: on cluster {cluster}, {why}")));
         let row = self.row(position);
@@ -132,7 +132,7 @@ impl Work<'_> {
         };
         match deployment.revisions.iter().find(is_former) {
             Some(_) if deployment.revision == before.revision => Ok(None),
-            Some(revision) => Ok(Some(Chosen { cluster, deployment, revision })),
+            Some(revision) => Ok(Some(ClusterRevision { cluster, deployment, revision })),
             None => refuse("no revision has what was deployed before. `switchyard history` lists the revisions"),
         }
     }
@@ -224,7 +224,7 @@ impl Work<'_> {
             }
             true
         };
-        let schedule = Schedule::new(&reversed(&self.needs[..count]), self.at_once, OnFailure::Continue);
+        let schedule = Schedule::new(&reversed(&self.needs[..count]), self.at_once, ProjectFailurePolicy::Continue);
         drive(schedule, self.online.stop, work, |_, _| {}).await;
         Ok(())
     }
@@ -236,7 +236,7 @@ impl Work<'_> {
             let refused = |why: &str| Error::Cluster(format!("on cluster {cluster}, {} {why}", task.name));
             let deployment =
                 records.find(task.place(), cluster).ok_or_else(|| refused("has no record that can be read"))?;
-            all.push(Chosen::current(cluster, deployment).map_err(refused)?);
+            all.push(ClusterRevision::current(cluster, deployment).map_err(refused)?);
         }
         if all.is_empty() {
             return Ok(Exit::Done);

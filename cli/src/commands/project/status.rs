@@ -8,14 +8,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::task;
 use crate::{
-    args::{self, Named, Selection},
+    args::{self, DeploymentArgs, Selection},
     commands::records::{PAUSE, StatusView, exit},
     connect::Executor,
     error::{Error, Exit},
     interrupt::interruptible,
     project::{
-        Extent, Files, Project,
-        records::{Place, Records},
+        Extent, Project, ProjectFiles,
+        records::{NamespacedName, Records},
     },
     records::refused,
     render::{self, Screen, project::Status},
@@ -26,14 +26,14 @@ use crate::{
 const AT_ONCE: usize = 8;
 
 pub(super) async fn run(
-    named: &Named,
-    flags: &args::Project,
+    named: &DeploymentArgs,
+    flags: &args::ProjectArgs,
     watches: bool,
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let is_json = named.clusters.output.is_json();
-    let mut files = Files::new(flags.file(), Sops::new(WithoutKey::UsePlaceholders, screen), is_json, screen);
+    let mut files = ProjectFiles::new(flags.file(), Sops::new(WithoutKey::UsePlaceholders, screen), is_json, screen);
     let project = interruptible(stop, Project::read(flags, Extent::Names, &mut files)).await?;
     let executor = interruptible(stop, Executor::reading(&named.clusters)).await?;
     executor.keep_connections();
@@ -47,7 +47,7 @@ pub(super) async fn run(
 
 async fn show(
     project: &Project<'_>,
-    named: &Named,
+    named: &DeploymentArgs,
     watches: bool,
     executor: &Executor,
     screen: &Screen,
@@ -80,7 +80,7 @@ async fn read(
     let chosen = project.choose(selection, clusters)?;
     let records = task::read_records(project, clusters, executor).await?;
     let reads = stream::iter(&chosen).map(|one| {
-        let place = Place { name: &one.declared.name, namespace: &one.declared.namespace };
+        let place = NamespacedName { name: &one.declared.name, namespace: &one.declared.namespace };
         of_one(place, &one.clusters, &records, executor)
     });
     let mut all: Vec<_> = reads.buffered(AT_ONCE).try_collect().await?;
@@ -96,7 +96,7 @@ async fn read(
 }
 
 async fn of_one(
-    place: Place<'_>,
+    place: NamespacedName<'_>,
     clusters: &[String],
     records: &Records,
     executor: &Executor,

@@ -12,15 +12,15 @@ use crate::{
     deployment::Inputs,
     error::Error,
     project::{
-        Chosen, Declared, Described, Files, Project,
-        changes::Changes,
-        records::{Owner, Place, Records, Removed},
+        Declared, Described, Project, ProjectFiles, SelectedDeployment,
+        changes::DeploymentOverrides,
+        records::{NamespacedName, Owner, Records, Removed},
     },
     records,
     render::{self, Screen, Tag},
 };
 
-pub(super) struct Task {
+pub(super) struct DeploymentTask {
     pub(super) name: String,
     pub(super) namespace: String,
     pub(super) clusters: Vec<String>,
@@ -30,7 +30,7 @@ pub(super) struct Task {
     /// Where the file has its name; `None` if it has left the file.
     pub(super) at: Option<At>,
     pub(super) inputs: Inputs,
-    pub(super) changes: Changes,
+    pub(super) changes: DeploymentOverrides,
     /// For its own output.
     pub(super) screen: Screen,
 }
@@ -42,9 +42,9 @@ pub(super) struct Tasks<'a> {
     pub(super) is_json: bool,
 }
 
-impl Task {
-    pub(super) fn place(&self) -> Place<'_> {
-        Place { name: &self.name, namespace: &self.namespace }
+impl DeploymentTask {
+    pub(super) fn place(&self) -> NamespacedName<'_> {
+        NamespacedName { name: &self.name, namespace: &self.namespace }
     }
 }
 
@@ -53,11 +53,11 @@ impl Tasks<'_> {
     /// `configure` adds the options of the command.
     pub(super) async fn read<'f>(
         &self,
-        chosen: Vec<Chosen<'_>>,
-        files: &mut Files<'f>,
-        describe: impl AsyncFn(&Chosen<'_>, &mut Files<'f>) -> Result<Described, Error>,
+        chosen: Vec<SelectedDeployment<'_>>,
+        files: &mut ProjectFiles<'f>,
+        describe: impl AsyncFn(&SelectedDeployment<'_>, &mut ProjectFiles<'f>) -> Result<Described, Error>,
         configure: impl Fn(&Declared, &mut Described, &mut PlanRequest),
-    ) -> Result<Vec<Task>, Error> {
+    ) -> Result<Vec<DeploymentTask>, Error> {
         let width = chosen.iter().map(|one| one.declared.name.len()).max().unwrap_or_default();
         let mut tasks = Vec::new();
         let mut problems = 0;
@@ -74,10 +74,10 @@ impl Tasks<'_> {
             let mut request = self.request(name, namespace, &one.clusters);
             configure(one.declared, &mut described, &mut request);
             let Described { source, groups, changes, .. } = described;
-            let Chosen { clusters, needs, .. } = one;
+            let SelectedDeployment { clusters, needs, .. } = one;
             let inputs = Inputs { source, request, groups };
             let name = name.clone();
-            tasks.push(Task {
+            tasks.push(DeploymentTask {
                 name,
                 namespace: namespace.clone(),
                 clusters,
@@ -93,11 +93,15 @@ impl Tasks<'_> {
     }
 
     /// Returns the task for a deployment that has left the file. Its request has the default options.
-    pub(super) fn removed(&self, Removed { name, namespace, clusters, depth }: Removed, width: usize) -> Task {
+    pub(super) fn removed(
+        &self,
+        Removed { name, namespace, clusters, depth }: Removed,
+        width: usize,
+    ) -> DeploymentTask {
         let Described { source, groups, changes, .. } = Described::by_name();
         let inputs = Inputs { source, request: self.request(&name, &namespace, &clusters), groups };
         let screen = self.screen.tagged(Tag::new(&name, width, self.is_json));
-        Task { name, namespace, clusters, needs: Vec::new(), depth, at: None, inputs, changes, screen }
+        DeploymentTask { name, namespace, clusters, needs: Vec::new(), depth, at: None, inputs, changes, screen }
     }
 
     fn request(&self, name: &str, namespace: &str, clusters: &[String]) -> PlanRequest {
@@ -167,6 +171,6 @@ pub(super) fn removed(project: &Project<'_>, clusters: &[String], records: &Reco
     records.removed(owner(project), clusters, |cluster| {
         let is_for_it = |declared: &&Declared| !project.clusters_of(declared, &[cluster.to_owned()]).is_empty();
         let wanted = project.deployments.iter().filter(is_for_it);
-        wanted.map(|Declared { name, namespace, .. }| Place { name, namespace }).collect()
+        wanted.map(|Declared { name, namespace, .. }| NamespacedName { name, namespace }).collect()
     })
 }

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     prepare::{Online, Prepared, Preparer},
-    task::{self, Task},
+    task::{self, DeploymentTask},
 };
 use crate::{
     approval::{Stdin, Terminal},
@@ -17,27 +17,27 @@ use crate::{
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
-        changes::Changes,
-        project::{Ending, Outcome, Recorded, Row},
+        changes::MergedChanges,
+        project::{DeploymentRow, Ending, Outcome, RecordedRun},
         run::Run,
     },
     plan::Plan,
-    project::{objects::Holders, order::all_needs},
+    project::{objects::ObjectOwners, order::all_needs},
     render,
     run::Method,
 };
 
-pub(super) struct Work<'a> {
+pub(super) struct ProjectContext<'a> {
     pub(super) subcommand: &'a Subcommand,
     pub(super) preparer: &'a Preparer<'a>,
     pub(super) online: Online<'a>,
     /// Those of the file, and then those that have left it and are to be undeployed.
-    pub(super) tasks: &'a [Task],
+    pub(super) tasks: &'a [DeploymentTask],
     /// The needs of each task.
     pub(super) needs: Vec<Vec<usize>>,
     /// A task takes its own when it starts. One that was refused or deferred has none.
     pub(super) preparations: RefCell<Vec<Option<Prepared<'a>>>>,
-    pub(super) holders: Holders,
+    pub(super) owners: ObjectOwners,
     /// Has a row for each task, in the same position.
     pub(super) outcome: RefCell<Outcome>,
     pub(super) prunes: RefCell<Vec<Prune>>,
@@ -55,8 +55,8 @@ pub(super) enum Prune {
     Postponed,
 }
 
-impl<'a> Work<'a> {
-    pub(super) fn row(&self, position: usize) -> RefMut<'_, Row> {
+impl<'a> ProjectContext<'a> {
+    pub(super) fn row(&self, position: usize) -> RefMut<'_, DeploymentRow> {
         RefMut::map(self.outcome.borrow_mut(), |outcome| &mut outcome.rows[position])
     }
 
@@ -96,16 +96,16 @@ impl<'a> Work<'a> {
     }
 
     /// Does a dry run whose events are not shown.
-    pub(super) async fn dry_run(&self, session: &Session<'_>, plan: &Plan) -> Result<Recorded, Error> {
+    pub(super) async fn dry_run(&self, session: &Session<'_>, plan: &Plan) -> Result<RecordedRun, Error> {
         let events = session.preview(plan, Method::Execute, Format::Text).await?;
-        Ok(Recorded { steps: plan.steps.clone(), events })
+        Ok(RecordedRun { steps: plan.steps.clone(), events })
     }
 
     /// Asks about a deployment once more if a dry run now would write anything that the user has not approved.
     pub(super) async fn confirm(&self, position: usize, session: &Session<'_>, now: &Run<'_>) -> Result<(), Error> {
-        let approved = self.row(position).preview.as_ref().map(|preview| Changes::of(&preview.run()));
-        let approved = approved.unwrap_or_else(|| Changes::of(&Run::default()));
-        if !self.asks || approved.cover(&Changes::of(now)) {
+        let approved = self.row(position).preview.as_ref().map(|preview| MergedChanges::of(&preview.run()));
+        let approved = approved.unwrap_or_else(|| MergedChanges::of(&Run::default()));
+        if !self.asks || approved.cover(&MergedChanges::of(now)) {
             return Ok(());
         }
         let screen = session.screen;
@@ -126,15 +126,15 @@ impl<'a> Work<'a> {
         position: usize,
         session: &Session<'_>,
         (mut origin, plan): (Origin<'_>, Plan),
-        preview: Option<&Recorded>,
+        preview: Option<&RecordedRun>,
     ) -> Result<Exit, Error> {
-        let seen = preview.map(Recorded::run).unwrap_or_default();
+        let seen = preview.map(RecordedRun::run).unwrap_or_default();
         let approved = match preview {
             Some(_) => origin.approved(&seen).await?,
             None => Approved { plan, withholds_prune: false },
         };
         let ran = session.run(&origin, &approved.plan, &seen).await;
-        let recorded = Recorded { steps: approved.plan.steps.clone(), events: ran.events };
+        let recorded = RecordedRun { steps: approved.plan.steps.clone(), events: ran.events };
         let exit = match ran.followed {
             Ok(()) => Ok(session.end(&origin, &approved, &recorded.run()).await),
             Err(error) => Err(error),

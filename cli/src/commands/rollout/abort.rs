@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{self, RolloutState};
 
-use super::follow::{Approvals, Follower};
+use super::follow::{Approvals, RolloutFollower};
 use crate::{
     approval::{Stdin, Terminal},
     args::{self, Format},
@@ -21,7 +21,7 @@ use crate::{
 /// Number of runs that are read at the same time.
 const AT_ONCE: usize = 16;
 
-pub(super) async fn run(flags: &args::Abort, follower: &mut Follower<'_>) -> Result<Exit, Error> {
+pub(super) async fn run(flags: &args::Abort, follower: &mut RolloutFollower<'_>) -> Result<Exit, Error> {
     if flags.dry_run {
         if follower.view.has_ended() {
             return Err(Error::Usage("the rollout has ended, so there is nothing to abort".into()));
@@ -34,7 +34,7 @@ pub(super) async fn run(flags: &args::Abort, follower: &mut Follower<'_>) -> Res
         confirm(flags, follower).await?;
     }
     follower.abort(flags.reason.clone().unwrap_or_default(), flags.keep).await?;
-    let exit = follower.conduct(Approvals::LeftToOthers).await?;
+    let exit = follower.follow(Approvals::LeftToOthers).await?;
     follower.conclude().await;
     let view = &follower.view;
     let is_as_asked = flags.keep || !view.has_stuck_cluster();
@@ -42,8 +42,8 @@ pub(super) async fn run(flags: &args::Abort, follower: &mut Follower<'_>) -> Res
 }
 
 /// Shows what will be reverted and deleted, and asks if there is a terminal. Scripts of earlier releases abort without `--yes`.
-async fn confirm(flags: &args::Abort, follower: &Follower<'_>) -> Result<(), Error> {
-    let Follower { screen, stop, view, .. } = follower;
+async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<(), Error> {
+    let RolloutFollower { screen, stop, view, .. } = follower;
     match interruptible(stop, reversals(flags, follower)).await {
         Ok(reversals) if reversals.is_empty() => return Ok(()),
         Ok(reversals) => screen.note(&format!("{}\n\n", render::rollout::reversals(view, &reversals, Format::Text))),
@@ -61,7 +61,7 @@ async fn confirm(flags: &args::Abort, follower: &Follower<'_>) -> Result<(), Err
 }
 
 /// Returns what going back does, with the clusters on which it does that.
-async fn reversals(flags: &args::Abort, follower: &Follower<'_>) -> Result<Vec<(Reversal, Vec<String>)>, Error> {
+async fn reversals(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<Vec<(Reversal, Vec<String>)>, Error> {
     let runs = if flags.keep { Vec::new() } else { reversal::runs_to_revert(&follower.view) };
     let reading = stream::iter(runs).map(async |(cluster, run_id)| {
         let events = follower.events(run_id).await?;

@@ -4,7 +4,7 @@ use futures::{StreamExt as _, stream};
 use switchyard_planner::convert::on_clusters;
 use switchyard_proto::v1::{self, FailedClusters, RolloutState, StageState, start_rollout_request::Part};
 
-use super::follow::{Approvals, Follower};
+use super::follow::{Approvals, RolloutFollower};
 use crate::{
     approval::{Stdin, Terminal},
     args::Format,
@@ -13,7 +13,7 @@ use crate::{
         session::{Mode, Session},
     },
     connect::{Executor, IN_CLUSTER},
-    deployment::{Deployment, Inputs, Source, origin::Origin},
+    deployment::{Deployment, DeploymentSource, Inputs, origin::Origin},
     digest::{self, Digest},
     error::{Error, Exit},
     interrupt::interruptible,
@@ -57,8 +57,8 @@ impl Staged {
         Self::check(&strategy, named, executor).await?;
         let unplanned = match deployment.source {
             // helm needs the cluster to render a chart.
-            Source::Chart(_) => unreachable_among(&in_stages(&strategy), executor).await,
-            Source::Files { .. } | Source::Name => Vec::new(),
+            DeploymentSource::Chart(_) => unreachable_among(&in_stages(&strategy), executor).await,
+            DeploymentSource::Files { .. } | DeploymentSource::Name => Vec::new(),
         };
         let digest_of_settings = deployment.digest_of_settings();
         let staged = Self { strategy, unplanned, digest_of_settings, digest_of_files: None };
@@ -73,7 +73,7 @@ impl Staged {
         unplanned: Vec<v1::UnplannedCluster>,
     ) -> Result<Self, Error> {
         let digest_of_settings = inputs.digest();
-        let digest_of_files = matches!(inputs.source, Source::Files { .. }).then_some(digest_of_settings);
+        let digest_of_files = matches!(inputs.source, DeploymentSource::Files { .. }).then_some(digest_of_settings);
         let staged = Self { strategy, unplanned, digest_of_settings, digest_of_files };
         inputs.narrow(&staged.planned()?);
         Ok(staged)
@@ -123,11 +123,11 @@ impl Staged {
         let &Session { executor, format, screen, stop, .. } = session;
         let started = self.start(session, origin, &Mode::Run).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
-        let mut follower = Follower { executor, screen, stop, format, view, is_of_deploy: true };
+        let mut follower = RolloutFollower { executor, screen, stop, format, view, is_of_deploy: true };
         if started.joined {
             join(&mut follower, None).await?;
         }
-        let exit = follower.conduct(if asks { Approvals::Ask(Stdin::Free) } else { Approvals::LeftToOthers }).await?;
+        let exit = follower.follow(if asks { Approvals::Ask(Stdin::Free) } else { Approvals::LeftToOthers }).await?;
         if format == Format::Json {
             screen.result(&render::rollout::conclusion(&follower.view, "", format));
         }
@@ -147,7 +147,7 @@ impl Staged {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
         let started = self.start(session, origin, &mode).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
-        let mut follower = Follower { executor, screen, stop, format, view, is_of_deploy: true };
+        let mut follower = RolloutFollower { executor, screen, stop, format, view, is_of_deploy: true };
         let has_no_preview = matches!(mode, Mode::Run);
         let approvals = match mode {
             Mode::Ask(terminal) if started.joined => {
@@ -170,7 +170,7 @@ impl Staged {
             }
             Mode::Run | Mode::Compare => Approvals::LeftToOthers,
         };
-        let exit = follower.conduct(approvals).await?;
+        let exit = follower.follow(approvals).await?;
         if shows_diff && has_no_preview && format == Format::Text {
             screen.result(&follower.diffs(|cluster| cluster.state() == v1::RolloutClusterState::Passed).await?);
         }
@@ -254,8 +254,8 @@ async fn unreachable_among(clusters: &[String], executor: &Executor) -> Vec<v1::
 }
 
 /// Goes on with the open rollout of an earlier command, unless it waits for a decision. With a terminal, asks before that.
-async fn join(follower: &mut Follower<'_>, terminal: Option<Terminal>) -> Result<(), Error> {
-    let Follower { executor, screen, stop, .. } = *follower;
+async fn join(follower: &mut RolloutFollower<'_>, terminal: Option<Terminal>) -> Result<(), Error> {
+    let RolloutFollower { executor, screen, stop, .. } = *follower;
     follower.view = interruptible(stop, rollout::get(executor, &follower.id(), screen)).await?;
     let info = &follower.view.info;
     screen.say(&render::rollout::joining(info));
@@ -270,7 +270,7 @@ async fn join(follower: &mut Follower<'_>, terminal: Option<Terminal>) -> Result
 }
 
 /// Asks the user about a rollout that has started paused, and resumes or aborts it.
-async fn confirm(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), Error> {
+async fn confirm(follower: &mut RolloutFollower<'_>, terminal: Terminal) -> Result<(), Error> {
     if let Err(error) = ask(follower, terminal).await {
         withdraw(follower, error).await?;
     }
@@ -282,7 +282,7 @@ async fn confirm(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), 
 }
 
 /// Waits for the dry runs, shows them and asks.
-async fn ask(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), Error> {
+async fn ask(follower: &mut RolloutFollower<'_>, terminal: Terminal) -> Result<(), Error> {
     interruptible(follower.stop, follower.watch(View::is_at_rest)).await?;
     let view = &follower.view;
     if view.has_ended() || view.clusters.iter().all(|cluster| cluster.unchanged) {
@@ -291,8 +291,8 @@ async fn ask(follower: &mut Follower<'_>, terminal: Terminal) -> Result<(), Erro
     show_and_ask(follower, terminal, &format!("Roll out {} in these stages?", subject(&view.info))).await
 }
 
-async fn show_and_ask(follower: &Follower<'_>, terminal: Terminal, question: &str) -> Result<(), Error> {
-    let Follower { view, screen, stop, .. } = follower;
+async fn show_and_ask(follower: &RolloutFollower<'_>, terminal: Terminal, question: &str) -> Result<(), Error> {
+    let RolloutFollower { view, screen, stop, .. } = follower;
     let diffs = follower.diffs(|_| true).await?;
     screen.note(&format!("\n{diffs}{}\n\n{}", render::rollout::overview(view), on_failure(view.info.on_failure())));
     interruptible(stop, terminal.ask(&render::rollout::question(question), screen)).await
@@ -300,7 +300,7 @@ async fn show_and_ask(follower: &Follower<'_>, terminal: Terminal, question: &st
 
 /// Aborts a rollout that was not confirmed, since an open rollout keeps other runs from its deployment, and then fails with `why`.
 /// Succeeds without an abort if the rollout has ended, or somebody else has resumed it.
-async fn withdraw(follower: &mut Follower<'_>, why: Error) -> Result<(), Error> {
+async fn withdraw(follower: &mut RolloutFollower<'_>, why: Error) -> Result<(), Error> {
     follower.refresh().await?;
     let has_begun = follower.view.stages.iter().any(|stage| stage.state() != StageState::Pending);
     if has_begun || follower.view.has_ended() {

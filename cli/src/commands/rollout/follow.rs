@@ -17,7 +17,7 @@ use crate::{
         rollout::{View, stage_name, subject},
         run::Run,
     },
-    render::{self, Attendance, DryRuns, LiveRollout, Screen},
+    render::{self, Attendance, LiveRollout, RolloutDryRuns, Screen},
     rollout,
 };
 
@@ -35,7 +35,7 @@ pub(super) enum Approvals {
     LeftToOthers,
 }
 
-pub(super) struct Follower<'a> {
+pub(super) struct RolloutFollower<'a> {
     pub(super) executor: &'a Executor,
     pub(super) screen: &'a Screen,
     pub(super) stop: &'a CancellationToken,
@@ -45,7 +45,7 @@ pub(super) struct Follower<'a> {
     pub(super) is_of_deploy: bool,
 }
 
-impl Follower<'_> {
+impl RolloutFollower<'_> {
     pub(super) fn id(&self) -> String {
         self.view.info.rollout_id.clone()
     }
@@ -84,7 +84,7 @@ impl Follower<'_> {
     }
 
     /// Follows the rollout until it ends or waits for somebody else. An interrupt pauses it.
-    pub(super) async fn conduct(&mut self, approvals: Approvals) -> Result<Exit, Error> {
+    pub(super) async fn follow(&mut self, approvals: Approvals) -> Result<Exit, Error> {
         loop {
             match self.stop.run_until_cancelled(self.watch(View::is_at_rest)).await {
                 Some(watched) => watched?,
@@ -171,7 +171,7 @@ impl Follower<'_> {
 
     /// Returns the diffs of the last dry runs on the clusters that are `wanted`, with what is equal shown once.
     pub(super) async fn diffs(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Result<String, Error> {
-        let mut dry_runs = DryRuns::default();
+        let mut dry_runs = RolloutDryRuns::default();
         for (run_id, clusters) in self.view.by_diff(wanted) {
             let names = clusters.iter().map(|cluster| cluster.name.clone()).collect();
             dry_runs.add(names, &Run::read(&[], &self.events(run_id).await?));

@@ -13,7 +13,7 @@ use crate::{
     error::Error,
     model::{rollout::View, run::Run},
     render::Screen,
-    report::rollout::{Diff, Report},
+    report::rollout::{DryRunDiff, RolloutReport},
     rollout,
 };
 
@@ -49,8 +49,8 @@ pub(in crate::commands) async fn write(
 ) -> Result<(), Error> {
     let writing = async {
         // The follower's view may have begun with the state of the rollout, and only the events have its past.
-        let mut report = Report { view: View::before_events(id), ..Report::default() };
-        rollout::follow(executor, &mut report.view, |_| true, screen, |event| report.pasts.take(event)).await?;
+        let mut report = RolloutReport { view: View::before_events(id), ..RolloutReport::default() };
+        rollout::follow(executor, &mut report.view, |_| true, screen, |event| report.histories.take(event)).await?;
         write_runs(executor, screen, &file.path, &mut report).await?;
         file.write_page(report.html())
     };
@@ -58,7 +58,12 @@ pub(in crate::commands) async fn write(
 }
 
 /// Writes the pages of the runs that have ended, and adds their links, times and diffs to the report.
-async fn write_runs(executor: &Executor, screen: &Screen, beside: &Path, report: &mut Report) -> Result<(), Error> {
+async fn write_runs(
+    executor: &Executor,
+    screen: &Screen,
+    beside: &Path,
+    report: &mut RolloutReport,
+) -> Result<(), Error> {
     let folder = Folder::beside(beside)?;
     let dry_runs_shown = report.dry_runs_shown();
     for cluster in &report.view.clusters {
@@ -76,9 +81,9 @@ async fn write_runs(executor: &Executor, screen: &Screen, beside: &Path, report:
             let (page, link) = folder.page("run", &listed.run_id)?;
             page.write(&run, &preview)?;
             report.links.insert(listed.run_id.clone(), link);
-            report.pasts.take_run(&cluster.name, &run);
+            report.histories.take_run(&cluster.name, &run);
             if dry_runs_shown.contains(&listed.run_id) {
-                report.diffs.insert(listed.run_id.clone(), Diff::of(&run));
+                report.diffs.insert(listed.run_id.clone(), DryRunDiff::of(&run));
             }
             dry_run = if listed.purpose() == State::Checking { events } else { Vec::new() };
         }

@@ -2,33 +2,33 @@
 
 use crate::{
     model::{
-        changes::{Action, Changes, Entry},
+        changes::{Action, ChangeEntry, MergedChanges},
         rollout::Badge,
         run::Run,
         states::Tone,
     },
-    report::changes::{Field, field},
+    report::changes::{ChangedField, field},
 };
 
-pub(crate) struct Diff {
+pub(crate) struct DryRunDiff {
     /// The number of objects for each action, such as `2 to create`.
     pub(in crate::report) counts: Vec<Badge>,
     /// Deletions and failures come first.
-    pub(in crate::report) objects: Vec<Object>,
+    pub(in crate::report) objects: Vec<ChangedObject>,
 }
 
-pub(in crate::report) struct Object {
+pub(in crate::report) struct ChangedObject {
     pub(in crate::report) label: String,
     pub(in crate::report) action: Badge,
     pub(in crate::report) note: String,
     pub(in crate::report) clusters: Vec<String>,
-    pub(in crate::report) fields: Vec<Field>,
+    pub(in crate::report) fields: Vec<ChangedField>,
     pub(in crate::report) fields_left_out: u32,
 }
 
-impl Diff {
+impl DryRunDiff {
     pub(crate) fn of(dry_run: &Run<'_>) -> Self {
-        let changes = Changes::of(dry_run);
+        let changes = MergedChanges::of(dry_run);
         let count = |(action, count): (Action, usize)| Badge::new(tone(action), format!("{count} {}", action.words()));
         let mut changed: Vec<_> = changes.entries.iter().filter(|entry| entry.action != Action::Unchanged).collect();
         changed.sort_by_key(|entry| (std::cmp::Reverse(entry.action), &entry.label));
@@ -39,8 +39,8 @@ impl Diff {
     }
 }
 
-fn object(entry: &Entry) -> Object {
-    Object {
+fn object(entry: &ChangeEntry) -> ChangedObject {
+    ChangedObject {
         label: entry.label.clone(),
         action: Badge::new(tone(entry.action), entry.action.words()),
         note: entry.note.clone(),

@@ -8,13 +8,13 @@ use switchyard_service::rollout::purpose_name;
 use crate::{
     model::{
         names::{self, date_and_time},
-        phases::{Past, Phase},
+        phases::{ClusterHistory, ClusterPhase},
     },
     report::timeline::time,
 };
 
 /// A run or a soak of a cluster.
-pub(super) struct Row {
+pub(super) struct PhaseRow {
     pub(super) purpose: &'static str,
     /// The URL of the run's report, if it has one.
     pub(super) link: Option<String>,
@@ -26,10 +26,10 @@ pub(super) struct Row {
     pub(super) stood_still: String,
 }
 
-pub(super) fn rows(past: &Past, rollout: &RolloutInfo, links: &HashMap<String, String>) -> Vec<Row> {
+pub(super) fn rows(history: &ClusterHistory, rollout: &RolloutInfo, links: &HashMap<String, String>) -> Vec<PhaseRow> {
     let started = names::time(rollout.started);
     let first_day = started.split_inclusive('T').next().unwrap_or_default();
-    let row = |phase: &Phase| Row {
+    let row = |phase: &ClusterPhase| PhaseRow {
         purpose: purpose_name(phase.purpose),
         link: links.get(&phase.run_id).cloned(),
         run_id: phase.run_id.clone(),
@@ -37,15 +37,15 @@ pub(super) fn rows(past: &Past, rollout: &RolloutInfo, links: &HashMap<String, S
         took: phase.took.map_or("in progress".into(), time),
         stood_still: if phase.stood_still.is_zero() { String::new() } else { time(phase.stood_still) },
     };
-    past.phases.iter().map(row).collect()
+    history.phases.iter().map(row).collect()
 }
 
 /// Returns how long the deployments and the soaks of these clusters took, if there were several, and where they took longest.
-pub(super) fn spans(clusters: &[(&str, &Past)]) -> Vec<(&'static str, String)> {
+pub(super) fn spans(clusters: &[(&str, &ClusterHistory)]) -> Vec<(&'static str, String)> {
     let span = |(name, purpose): (&'static str, State)| {
         let mut times = Vec::<(Duration, &str)>::new();
-        for (cluster, past) in clusters {
-            let phases = past.phases.iter().filter(|phase| phase.purpose == purpose);
+        for (cluster, history) in clusters {
+            let phases = history.phases.iter().filter(|phase| phase.purpose == purpose);
             times.extend(phases.filter_map(|phase| Some((phase.took?, *cluster))));
         }
         times.sort_unstable();
@@ -72,12 +72,12 @@ mod tests {
         let rollout = RolloutInfo { started: Some(Default::default()), ..Default::default() };
 
         let shown = |story: &Story| {
-            let rows = rows(&story.past, &rollout, &HashMap::new());
+            let rows = rows(&story.history, &rollout, &HashMap::new());
             Vec::from_iter(rows.iter().map(|row| format!("{} {} {}", row.purpose, row.began, row.took)))
         };
         assert_eq!(shown(&quick), ["deploy 00:01:00 2 s", "soak 00:01:02 in progress"]);
         assert_eq!(shown(&slow), ["deploy 1970-01-02 00:01:00 1 h 1 min"]);
-        let spans = spans(&[("slow", &slow.past), ("quick", &quick.past)]);
+        let spans = spans(&[("slow", &slow.history), ("quick", &quick.history)]);
         assert_eq!(spans, [("Deployments", "2 s to 1 h 1 min, longest on slow".into())]);
     }
 }

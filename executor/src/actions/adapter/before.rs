@@ -7,61 +7,61 @@ use futures::future::join_all;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{ByAdapter, Task};
+use super::{AdapterTask, ByAdapter};
 use crate::{
-    actions::{Checked, share::record_use},
+    actions::{ClusterCheckResult, share::record_use},
     kubernetes::{
         client::discovery::Absence,
         objects::{
             Change, Cluster,
-            look::{Place, Unseen},
-            metadata::Records,
-            object::{Bare, DESIGN_LABEL, Found, METADATA_ONLY},
+            look::{ObjectLocation, Unseen},
+            metadata::MetadataPatcher,
+            object::{Bare, DESIGN_LABEL, METADATA_ONLY, ReadResult},
             remove::{self, Removal, Removed},
         },
     },
     plan::{self, outcome::UnitOutcome, target::ClusterIx},
     policy::{
-        deletion::Kept,
+        deletion::KeepDecision,
         ownership,
         responses::{
             classify::{self, Subject, Verdict},
             failure::{Failure, Reason},
         },
         resume::checkpoint::BeforeCall,
-        write::{self, Treatment},
+        write::{self, WriteTreatment},
     },
     wire::Metadata,
 };
 
 /// Previous owner of an object that becomes the design's (L1).
 #[derive(Clone)]
-pub(super) enum Taken {
+pub(super) enum PreviousOwner {
     /// It carried no design's mark.
-    Unmarked,
+    Unowned,
     /// It belonged to the design with this id.
     From(String),
 }
 
 /// State of one cluster before the call.
-pub(super) enum Before {
+pub(super) enum StateBeforeCall {
     /// The component is not an object, or its kind is not served, so there is nothing to check.
     NoObject,
     Absent,
     There {
         uid: String,
         resource_version: String,
-        taken: Option<Taken>,
+        taken: Option<PreviousOwner>,
     },
     /// It belongs to the design with this id and is left as it is, which is not a failure (L1).
     Shared(String),
     /// It is not deleted. If that is a failure, the adapter must not be called.
-    Kept(Box<Kept>, Option<Verdict>),
+    Kept(Box<KeepDecision>, Option<Verdict>),
     /// The adapter must not be called, or not now.
     Barred(Verdict),
 }
 
-impl Before {
+impl StateBeforeCall {
     /// Reports whether there is nothing to do on the cluster.
     pub(super) fn is_idle(&self, removes: bool) -> bool {
         matches!(self, Self::Shared(_) | Self::Kept(_, None)) || (removes && matches!(self, Self::Absent))
@@ -77,7 +77,7 @@ impl Before {
     }
 
     /// Returns the cluster's own result, if the adapter was not called for it.
-    pub(super) fn account(&self, cluster: ClusterIx, removes: bool) -> Checked {
+    pub(super) fn account(&self, cluster: ClusterIx, removes: bool) -> ClusterCheckResult {
         let (outcome, change, failure) = match self {
             Self::Kept(_, Some(verdict)) => (UnitOutcome::Failed, None, Some(verdict.failure().clone())),
             Self::Shared(_) | Self::Kept(_, None) => (UnitOutcome::Succeeded, Some(Change::Unchanged.into()), None),
@@ -92,7 +92,7 @@ impl Before {
             }
         };
         let kept = if let Self::Kept(kept, _) = self { Some(kept.clone()) } else { None };
-        Checked { kept, cluster, outcome, change, failure, object: None, readiness: None }
+        ClusterCheckResult { kept, cluster, outcome, change, failure, object: None, readiness: None }
     }
 
     /// Returns the state of a cluster that the adapter is called for, as a successor needs it.
@@ -102,19 +102,20 @@ impl Before {
             return BeforeCall { cluster, ..BeforeCall::default() };
         };
         let taken_from = taken.as_ref().map(|taken| match taken {
-            Taken::Unmarked => String::new(),
-            Taken::From(other) => other.clone(),
+            PreviousOwner::Unowned => String::new(),
+            PreviousOwner::From(other) => other.clone(),
         });
         BeforeCall { cluster, uid: uid.clone(), resource_version: resource_version.clone(), taken_from }
     }
 
     pub(super) fn restored(stored: &BeforeCall) -> Self {
         let BeforeCall { uid, resource_version, taken_from, .. } = stored.clone();
-        let taken = taken_from.map(|other| if other.is_empty() { Taken::Unmarked } else { Taken::From(other) });
+        let taken =
+            taken_from.map(|other| if other.is_empty() { PreviousOwner::Unowned } else { PreviousOwner::From(other) });
         if uid.is_empty() { Self::Absent } else { Self::There { uid, resource_version, taken } }
     }
 
-    fn there(metadata: Metadata, taken: Option<Taken>) -> Self {
+    fn there(metadata: Metadata, taken: Option<PreviousOwner>) -> Self {
         let Metadata { uid, resource_version, .. } = metadata;
         Self::There { uid, resource_version, taken }
     }
@@ -124,13 +125,13 @@ impl ByAdapter<'_> {
     /// Checks the state of these clusters before the adapter is called.
     pub(super) async fn look_before(
         &self,
-        task: Task<'_>,
+        task: AdapterTask<'_>,
         clusters: &[ClusterIx],
         deadline: Instant,
-    ) -> Vec<(ClusterIx, Before)> {
+    ) -> Vec<(ClusterIx, StateBeforeCall)> {
         let looks = clusters.iter().map(|&at| async move {
             let before = match &task.work.object {
-                None => Before::NoObject,
+                None => StateBeforeCall::NoObject,
                 Some(object) if task.removes => self.before_removal(at, object, task, deadline).await,
                 Some(object) => self.before_write(at, object, task, deadline).await,
             };
@@ -139,80 +140,94 @@ impl ByAdapter<'_> {
         join_all(looks).await
     }
 
-    async fn before_write(&self, at: ClusterIx, object: &plan::Direct, task: Task<'_>, deadline: Instant) -> Before {
+    async fn before_write(
+        &self,
+        at: ClusterIx,
+        object: &plan::DirectObject,
+        task: AdapterTask<'_>,
+        deadline: Instant,
+    ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
         let subject = self.cx.subject(object, cluster);
         let metadata = match cluster.look::<Bare>(&subject, METADATA_ONLY, deadline).await {
-            Ok(Found::NotThere) => return Before::Absent,
-            Ok(Found::There(Bare { metadata })) => metadata,
+            Ok(ReadResult::NotThere) => return StateBeforeCall::Absent,
+            Ok(ReadResult::There(Bare { metadata })) => metadata,
             // The adapter may install the kind, or be the only one that knows it.
-            Err(Unseen::NotServed) => return Before::NoObject,
-            Err(Unseen::Unreadable(verdict)) => return Before::Barred(verdict),
+            Err(Unseen::NotServed) => return StateBeforeCall::NoObject,
+            Err(Unseen::Unreadable(verdict)) => return StateBeforeCall::Barred(verdict),
         };
         // Whatever is written to an object that is being deleted is lost with it (case 42).
         if metadata.deletion_timestamp.is_some() {
-            return Before::Barred(classify::being_deleted(&subject));
+            return StateBeforeCall::Barred(classify::being_deleted(&subject));
         }
         let owner = self.cx.state.instance.owner_of_planned(&metadata);
         let taken = match write::treatment(owner, self.cx.plan.options.existing, &object.head) {
-            Treatment::Update => None,
-            Treatment::Adopt => Some(Taken::Unmarked),
-            Treatment::TakeOver(other) => Some(Taken::From(other.to_owned())),
-            Treatment::Share(other) => return self.shared(at, object, other, task, deadline).await,
-            Treatment::RefuseUnlabelled => return Before::Barred(classify::unmarked(&subject)),
-            Treatment::Refuse(other) => return owned_by(cluster, &subject, other, &[]).await,
+            WriteTreatment::Update => None,
+            WriteTreatment::Adopt => Some(PreviousOwner::Unowned),
+            WriteTreatment::TakeOver(other) => Some(PreviousOwner::From(other.to_owned())),
+            WriteTreatment::Share(other) => return self.shared(at, object, other, task, deadline).await,
+            WriteTreatment::RefuseUnlabelled => return StateBeforeCall::Barred(classify::unowned(&subject)),
+            WriteTreatment::Refuse(other) => return owned_by(cluster, &subject, other, &[]).await,
         };
-        Before::there(metadata, taken)
+        StateBeforeCall::there(metadata, taken)
     }
 
     /// Leaves an object of another design as it is, if it matches the declaration.
     async fn shared(
         &self,
         at: ClusterIx,
-        object: &plan::Direct,
+        object: &plan::DirectObject,
         other: &str,
-        task: Task<'_>,
+        task: AdapterTask<'_>,
         deadline: Instant,
-    ) -> Before {
+    ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
         let subject = self.cx.subject(object, cluster);
         match cluster.look::<Value>(&subject, "application/json", deadline).await {
-            Ok(Found::There(found)) => {
+            Ok(ReadResult::There(found)) => {
                 let read = Metadata::of(&found);
-                let differs = self.differs(object, &ownership::without_marks(found));
+                let differs = self.differs(object, &ownership::without_ownership_metadata(found));
                 let differs: Vec<_> =
-                    differs.iter().map(|field| field.path.as_str()).filter(|path| !is_mark(path)).collect();
+                    differs.iter().map(|field| field.path.as_str()).filter(|path| !is_ownership_label(path)).collect();
                 if !differs.is_empty() {
                     return owned_by(cluster, &subject, other, &differs).await;
                 }
-                let Ok(Place { subject, resource }) = &cluster.locate(&subject, deadline).await else {
-                    return Before::Barred(classify::changed_meanwhile(&subject));
+                let Ok(ObjectLocation { subject, resource }) = &cluster.locate(&subject, deadline).await else {
+                    return StateBeforeCall::Barred(classify::changed_meanwhile(&subject));
                 };
-                let records = Records { cluster, subject, resource, instance: &self.cx.state.instance, deadline };
+                let records =
+                    MetadataPatcher { cluster, subject, resource, instance: &self.cx.state.instance, deadline };
                 let recorded = record_use(&records, &read, (&self.cx.plan, task.order.step, object), "").await;
-                recorded.map_or_else(Before::Barred, |_| Before::Shared(other.to_owned()))
+                recorded.map_or_else(StateBeforeCall::Barred, |_| StateBeforeCall::Shared(other.to_owned()))
             }
-            Ok(Found::NotThere) => Before::Absent,
-            Err(Unseen::NotServed) => Before::NoObject,
-            Err(Unseen::Unreadable(verdict)) => Before::Barred(verdict),
+            Ok(ReadResult::NotThere) => StateBeforeCall::Absent,
+            Err(Unseen::NotServed) => StateBeforeCall::NoObject,
+            Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
         }
     }
 
-    async fn before_removal(&self, at: ClusterIx, object: &plan::Direct, task: Task<'_>, deadline: Instant) -> Before {
+    async fn before_removal(
+        &self,
+        at: ClusterIx,
+        object: &plan::DirectObject,
+        task: AdapterTask<'_>,
+        deadline: Instant,
+    ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
         let subject = self.cx.subject(object, cluster);
         match cluster.locate(&subject, deadline).await {
             Ok(place) => self.examine(at, place, object, task, deadline).await,
-            Err(Unseen::Unreadable(verdict)) => Before::Barred(verdict),
+            Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
             Err(Unseen::NotServed) => match cluster.absence(subject.api_version, subject.kind, deadline).await {
                 // If the design contains the definition of the kind and the kind is not served, there is no object
                 // (D18). Any other kind may be known to the adapter alone.
-                Ok(Absence::Proven) if object.kind_by.is_some() => Before::Absent,
-                Ok(Absence::Proven) => Before::NoObject,
+                Ok(Absence::Proven) if object.kind_by.is_some() => StateBeforeCall::Absent,
+                Ok(Absence::Proven) => StateBeforeCall::NoObject,
                 Ok(Absence::Elsewhere(api_version, resource)) => {
-                    self.examine(at, Place::new(&subject, &api_version, resource), object, task, deadline).await
+                    self.examine(at, ObjectLocation::new(&subject, &api_version, resource), object, task, deadline)
+                        .await
                 }
-                Err(why) => Before::Barred(classify::discovery_failed(&subject, &why)),
+                Err(why) => StateBeforeCall::Barred(classify::discovery_failed(&subject, &why)),
             },
         }
     }
@@ -220,11 +235,11 @@ impl ByAdapter<'_> {
     async fn examine(
         &self,
         at: ClusterIx,
-        place: Place<'_>,
-        object: &plan::Direct,
-        task: Task<'_>,
+        place: ObjectLocation<'_>,
+        object: &plan::DirectObject,
+        task: AdapterTask<'_>,
         deadline: Instant,
-    ) -> Before {
+    ) -> StateBeforeCall {
         let cluster = self.cx.cluster(at);
         let first_seen = OnceLock::new();
         let removal = Removal {
@@ -239,24 +254,24 @@ impl ByAdapter<'_> {
             stop: &task.order.stop,
         };
         match remove::examine(cluster, &removal, deadline).await {
-            Ok(Ok(metadata)) => Before::there(metadata, None),
-            Ok(Err(Removed { kept: None, .. })) => Before::Absent,
+            Ok(Ok(metadata)) => StateBeforeCall::there(metadata, None),
+            Ok(Err(Removed { kept: None, .. })) => StateBeforeCall::Absent,
             Ok(Err(Removed { kept: Some(kept), .. })) => {
                 let verdict = kept.as_failure(&classify::name(&removal.subject)).map(Verdict::Refused);
-                Before::Kept(kept.into(), verdict)
+                StateBeforeCall::Kept(kept.into(), verdict)
             }
-            Err(verdict) => Before::Barred(verdict),
+            Err(verdict) => StateBeforeCall::Barred(verdict),
         }
     }
 }
 
 /// Refuses an object of the design `other`, which `differs` from the declaration in these fields.
-async fn owned_by(cluster: &Cluster, subject: &Subject<'_>, other: &str, differs: &[&str]) -> Before {
+async fn owned_by(cluster: &Cluster, subject: &Subject<'_>, other: &str, differs: &[&str]) -> StateBeforeCall {
     let other = &cluster.describe(other, subject.namespace).await;
-    Before::Barred(classify::owned_by_design(subject, other, differs, Failure::new(Reason::OwnedByDesign, "")))
+    StateBeforeCall::Barred(classify::owned_by_design(subject, other, differs, Failure::new(Reason::OwnedByDesign, "")))
 }
 
 /// Reports whether a field belongs to the design's mark, which always differs between two designs.
-fn is_mark(path: &str) -> bool {
+fn is_ownership_label(path: &str) -> bool {
     path.contains(DESIGN_LABEL)
 }

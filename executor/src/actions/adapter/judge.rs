@@ -2,7 +2,7 @@
 
 use switchyard_proto::v1;
 
-use super::{Task, before::Before, look::Look};
+use super::{AdapterTask, before::StateBeforeCall, look::StateAfterCall};
 use crate::{
     clients::adapter::Error,
     kubernetes::objects::Change,
@@ -44,11 +44,14 @@ impl Judged {
 }
 
 /// Returns the result of the step if the adapter is not called at all.
-pub(super) fn without_call(task: Task<'_>, before: &[(ClusterIx, Before)]) -> Option<Judged> {
+pub(super) fn without_call(task: AdapterTask<'_>, before: &[(ClusterIx, StateBeforeCall)]) -> Option<Judged> {
     let barred = before.iter().filter_map(|(_, before)| match before {
-        Before::Barred(verdict) => Some(verdict),
-        Before::Kept(_, verdict) => verdict.as_ref(),
-        Before::NoObject | Before::Absent | Before::There { .. } | Before::Shared(_) => None,
+        StateBeforeCall::Barred(verdict) => Some(verdict),
+        StateBeforeCall::Kept(_, verdict) => verdict.as_ref(),
+        StateBeforeCall::NoObject
+        | StateBeforeCall::Absent
+        | StateBeforeCall::There { .. }
+        | StateBeforeCall::Shared(_) => None,
     });
     let is_final = |verdict: &&Verdict| matches!(verdict, Verdict::Refused(_));
     let Some(lead) = barred.clone().find(is_final).or_else(|| barred.clone().next()) else {
@@ -68,33 +71,33 @@ pub(super) fn not_called(error: &Error) -> Judged {
 }
 
 /// Returns the verdict on a call that was made.
-pub(super) fn judge(task: Task<'_>, answer: &Result<Unmasked, Error>, looks: &[Look]) -> Judged {
-    if task.removes { removed(task.address, answer, looks) } else { written(task.address, answer, looks) }
+pub(super) fn judge(task: AdapterTask<'_>, response: &Result<Unmasked, Error>, looks: &[StateAfterCall]) -> Judged {
+    if task.removes { removed(task.address, response, looks) } else { written(task.address, response, looks) }
 }
 
-fn removed(address: &str, answer: &Result<Unmasked, Error>, looks: &[Look]) -> Judged {
+fn removed(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfterCall]) -> Judged {
     let removed = || Judged::done(Change::Removed.into());
-    match answer {
-        Ok(_) if looks.iter().all(Look::is_absent) => removed(),
+    match response {
+        Ok(_) if looks.iter().all(StateAfterCall::is_absent) => removed(),
         Ok(_) if looks.iter().all(|look| look.is_absent() || look.is_unknown()) => acknowledged(address, looks),
         Ok(_) => {
             let text = format!("the adapter at {address} reported that it removed the component, but {}", state(looks));
             Judged::refused(Reason::AdapterFailed, text)
         }
         // The object is gone, whatever the adapter answered (D18).
-        Err(error) if looks.iter().all(Look::is_absent) => removed().with_warning(with_state(error, looks)),
+        Err(error) if looks.iter().all(StateAfterCall::is_absent) => removed().with_warning(with_state(error, looks)),
         Err(error) => not_done(error, looks),
     }
 }
 
 /// Returns the verdict on a call without an OK, if the state of the clusters does not decide.
-fn not_done(error: &Error, looks: &[Look]) -> Judged {
+fn not_done(error: &Error, looks: &[StateAfterCall]) -> Judged {
     Judged::not(classify::adapter_did_not_finish(error, with_state(error, looks)))
 }
 
-fn written(address: &str, answer: &Result<Unmasked, Error>, looks: &[Look]) -> Judged {
-    let changes: Option<Vec<_>> = looks.iter().map(Look::as_declared).collect();
-    match (answer, changes) {
+fn written(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfterCall]) -> Judged {
+    let changes: Option<Vec<_>> = looks.iter().map(StateAfterCall::as_declared).collect();
+    match (response, changes) {
         (Ok(_), Some(changes)) => Judged::done(overall(&changes).into()),
         (Ok(_), None) if looks.iter().all(|look| look.is_unknown() || look.as_declared().is_some()) => {
             acknowledged(address, looks)
@@ -114,7 +117,7 @@ fn written(address: &str, answer: &Result<Unmasked, Error>, looks: &[Look]) -> J
 }
 
 /// Returns the result for an OK that could not be checked on every cluster.
-fn acknowledged(address: &str, looks: &[Look]) -> Judged {
+fn acknowledged(address: &str, looks: &[StateAfterCall]) -> Judged {
     let warning =
         format!("the adapter at {address} answered OK, which could not be checked on every cluster: {}", state(looks));
     Judged::done(v1::Change::Acknowledged).with_warning(warning)
@@ -128,11 +131,11 @@ fn overall(changes: &[Change]) -> Change {
     }
 }
 
-fn state(looks: &[Look]) -> String {
-    looks.iter().map(Look::describe).collect::<Vec<_>>().join("; ")
+fn state(looks: &[StateAfterCall]) -> String {
+    looks.iter().map(StateAfterCall::describe).collect::<Vec<_>>().join("; ")
 }
 
-fn with_state(error: &Error, looks: &[Look]) -> String {
+fn with_state(error: &Error, looks: &[StateAfterCall]) -> String {
     format!("{error}; {}", state(looks))
 }
 

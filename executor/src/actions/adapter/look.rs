@@ -6,13 +6,13 @@ use serde_json::Value;
 use tokio::time::{Duration, Instant, sleep_until};
 
 use super::{
-    ByAdapter, Task,
-    before::{Before, Taken},
+    AdapterTask, ByAdapter,
+    before::{PreviousOwner, StateBeforeCall},
 };
 use crate::{
-    actions::{Checked, ObjectId},
+    actions::{ClusterCheckResult, ObjectId},
     clients::adapter::{Error, oam},
-    kubernetes::objects::{Change, Cluster, look::Unseen, object::Found, remove},
+    kubernetes::objects::{Change, Cluster, look::Unseen, object::ReadResult, remove},
     mask::{Secrets, Unmasked},
     plan::{self, outcome::UnitOutcome, target::ClusterIx},
     policy::{
@@ -36,13 +36,13 @@ const PAUSE: Duration = Duration::from_millis(250);
 const NAMED: usize = 5;
 
 /// State of one cluster after the call.
-pub(super) struct Look {
+pub(super) struct StateAfterCall {
     pub(super) at: ClusterIx,
     pub(super) cluster: String,
-    pub(super) seen: Seen,
+    pub(super) seen: ObjectPresence,
 }
 
-pub(super) enum Seen {
+pub(super) enum ObjectPresence {
     There(Box<There>),
     /// Gone, or never created.
     Absent,
@@ -69,20 +69,20 @@ impl There {
     }
 }
 
-impl Look {
+impl StateAfterCall {
     pub(super) fn is_absent(&self) -> bool {
-        matches!(self.seen, Seen::Absent)
+        matches!(self.seen, ObjectPresence::Absent)
     }
 
     pub(super) fn is_unknown(&self) -> bool {
-        matches!(self.seen, Seen::Unknown(_))
+        matches!(self.seen, ObjectPresence::Unknown(_))
     }
 
     /// Returns the change to this design's object, if it exists as declared.
     pub(super) fn as_declared(&self) -> Option<Change> {
         match &self.seen {
-            Seen::There(there) if there.is_as_declared() => Some(there.change),
-            Seen::There(_) | Seen::Absent | Seen::Unknown(_) => None,
+            ObjectPresence::There(there) if there.is_as_declared() => Some(there.change),
+            ObjectPresence::There(_) | ObjectPresence::Absent | ObjectPresence::Unknown(_) => None,
         }
     }
 
@@ -90,7 +90,7 @@ impl Look {
     pub(super) fn describe(&self) -> String {
         let cluster = &self.cluster;
         match &self.seen {
-            Seen::There(there) => match (&there.foreign, &there.lingers) {
+            ObjectPresence::There(there) => match (&there.foreign, &there.lingers) {
                 (_, Some(lingers)) => format!("cluster {cluster} still has the object: {lingers}"),
                 (Some((_, what)), None) => format!("cluster {cluster} has {what}"),
                 (None, None) if there.differs.is_empty() => format!("cluster {cluster} has the object"),
@@ -98,53 +98,53 @@ impl Look {
                     format!("cluster {cluster} has the object, but not as declared: {}", fields(&there.differs))
                 }
             },
-            Seen::Absent => format!("cluster {cluster} does not have the object"),
-            Seen::Unknown(why) => format!("the state of cluster {cluster} is unknown: {why}"),
+            ObjectPresence::Absent => format!("cluster {cluster} does not have the object"),
+            ObjectPresence::Unknown(why) => format!("the state of cluster {cluster} is unknown: {why}"),
         }
     }
 
     /// Returns the cluster's own result. `otherwise` is the outcome if the object is not as declared.
-    pub(super) fn account(&self, removes: bool, otherwise: UnitOutcome) -> Checked {
+    pub(super) fn account(&self, removes: bool, otherwise: UnitOutcome) -> ClusterCheckResult {
         let because = |reason| Some(Failure::new(reason, self.describe()));
         let (outcome, change, failure) = match (&self.seen, removes) {
-            (Seen::There(there), true) => {
+            (ObjectPresence::There(there), true) => {
                 let reason = if there.lingers.is_some() { Reason::FinalizersPending } else { Reason::AdapterFailed };
                 (UnitOutcome::Failed, None, because(reason))
             }
-            (Seen::Absent, true) => (UnitOutcome::Succeeded, Some(Change::Removed.into()), None),
-            (Seen::There(there), false) if there.is_as_declared() => {
+            (ObjectPresence::Absent, true) => (UnitOutcome::Succeeded, Some(Change::Removed.into()), None),
+            (ObjectPresence::There(there), false) if there.is_as_declared() => {
                 (UnitOutcome::Succeeded, Some(there.change.into()), None)
             }
-            (Seen::There(there), false) => match (&there.foreign, &there.lingers) {
+            (ObjectPresence::There(there), false) => match (&there.foreign, &there.lingers) {
                 (_, Some(_)) => (UnitOutcome::Indeterminate, None, because(Reason::BeingDeleted)),
                 (Some((reason, _)), None) => (UnitOutcome::Indeterminate, None, because(*reason)),
                 (None, None) => (otherwise, None, because(Reason::AdapterFailed)),
             },
-            (Seen::Absent, false) => (UnitOutcome::Failed, None, because(Reason::NotFound)),
-            (Seen::Unknown(_), _) => (UnitOutcome::Indeterminate, None, because(Reason::KindUnknown)),
+            (ObjectPresence::Absent, false) => (UnitOutcome::Failed, None, because(Reason::NotFound)),
+            (ObjectPresence::Unknown(_), _) => (UnitOutcome::Indeterminate, None, because(Reason::KindUnknown)),
         };
         let object = match &self.seen {
-            Seen::There(there) => Some(there.object.clone()),
-            Seen::Absent | Seen::Unknown(_) => None,
+            ObjectPresence::There(there) => Some(there.object.clone()),
+            ObjectPresence::Absent | ObjectPresence::Unknown(_) => None,
         };
-        Checked { cluster: self.at, outcome, change, failure, object, readiness: None, kept: None }
+        ClusterCheckResult { cluster: self.at, outcome, change, failure, object, readiness: None, kept: None }
     }
 
     /// Returns a warning if an existing object has become the design's (L1).
-    pub(super) async fn taken(&self, on: &Cluster, before: &[&(ClusterIx, Before)]) -> Option<String> {
+    pub(super) async fn taken(&self, on: &Cluster, before: &[&(ClusterIx, StateBeforeCall)]) -> Option<String> {
         self.as_declared()?;
-        let Seen::There(there) = &self.seen else { return None };
+        let ObjectPresence::There(there) = &self.seen else { return None };
         let (_, before) = before.iter().find(|(at, _)| *at == self.at)?;
-        let Before::There { taken: Some(taken), .. } = before else { return None };
+        let StateBeforeCall::There { taken: Some(taken), .. } = before else { return None };
         let cluster = &self.cluster;
         Some(match taken {
-            Taken::Unmarked => {
+            PreviousOwner::Unowned => {
                 format!(
                     "the object existed on cluster {cluster} without any design's mark; it is now removed with the \
                      design"
                 )
             }
-            Taken::From(other) => {
+            PreviousOwner::From(other) => {
                 let other = on.describe(other, &there.object.namespace).await;
                 format!("on cluster {cluster} it belonged to {other} and was taken over")
             }
@@ -168,21 +168,21 @@ impl ByAdapter<'_> {
     /// Checks the state of each cluster that the adapter was called for.
     pub(super) async fn look_after(
         &self,
-        task: Task<'_>,
-        answer: &Result<Unmasked, Error>,
-        called: &[&(ClusterIx, Before)],
-    ) -> Vec<Look> {
-        if !task.removes && answer.is_ok() {
-            self.await_definition(task.work, &task.order.stop, task.order.deadline).await;
+        task: AdapterTask<'_>,
+        response: &Result<Unmasked, Error>,
+        called: &[&(ClusterIx, StateBeforeCall)],
+    ) -> Vec<StateAfterCall> {
+        if !task.removes && response.is_ok() {
+            self.await_crd(task.work, &task.order.stop, task.order.deadline).await;
         }
         let looks = called.iter().map(|(at, before)| async move {
             let cluster = self.cx.cluster(*at);
             let seen = match &task.work.object {
-                None => Seen::Unknown("the component is not a Kubernetes object".into()),
-                Some(object) if task.removes => self.going(cluster, object, task, before, answer.is_ok()).await,
+                None => ObjectPresence::Unknown("the component is not a Kubernetes object".into()),
+                Some(object) if task.removes => self.going(cluster, object, task, before, response.is_ok()).await,
                 Some(object) => self.written(cluster, object, before, task.order.deadline).await,
             };
-            Look { at: *at, cluster: cluster.name.clone(), seen }
+            StateAfterCall { at: *at, cluster: cluster.name.clone(), seen }
         });
         join_all(looks).await
     }
@@ -191,22 +191,22 @@ impl ByAdapter<'_> {
     async fn going(
         &self,
         cluster: &Cluster,
-        object: &plan::Direct,
-        task: Task<'_>,
-        before: &Before,
+        object: &plan::DirectObject,
+        task: AdapterTask<'_>,
+        before: &StateBeforeCall,
         is_ok: bool,
-    ) -> Seen {
+    ) -> ObjectPresence {
         let subject = self.cx.subject(object, cluster);
         let began = Instant::now();
         let deadline = task.order.deadline;
         loop {
             let look = cluster.look_in_any_version::<Object>(&subject, remove::accept(&subject), deadline).await;
             let object = match look {
-                Ok(Some(Found::There(object))) if !is_another(&object.metadata, before) => object,
+                Ok(Some(ReadResult::There(object))) if !is_another(&object.metadata, before) => object,
                 // It is gone; another one may be in its place (D18).
-                Ok(Some(Found::There(_) | Found::NotThere)) => return Seen::Absent,
+                Ok(Some(ReadResult::There(_) | ReadResult::NotThere)) => return ObjectPresence::Absent,
                 // The kind was removed with its definition, and the object with it.
-                Ok(None) if matches!(before, Before::There { .. }) => return Seen::Absent,
+                Ok(None) if matches!(before, StateBeforeCall::There { .. }) => return ObjectPresence::Absent,
                 Ok(None) => return unknown(&subject, Unseen::NotServed),
                 Err(verdict) => return unknown(&subject, Unseen::Unreadable(verdict)),
             };
@@ -231,11 +231,17 @@ impl ByAdapter<'_> {
     }
 
     /// Checks whether the object exists as declared.
-    async fn written(&self, cluster: &Cluster, object: &plan::Direct, before: &Before, deadline: Instant) -> Seen {
+    async fn written(
+        &self,
+        cluster: &Cluster,
+        object: &plan::DirectObject,
+        before: &StateBeforeCall,
+        deadline: Instant,
+    ) -> ObjectPresence {
         let subject = self.cx.subject(object, cluster);
         let found: Value = match cluster.look(&subject, "application/json", deadline).await {
-            Ok(Found::There(found)) => found,
-            Ok(Found::NotThere) => return Seen::Absent,
+            Ok(ReadResult::There(found)) => found,
+            Ok(ReadResult::NotThere) => return ObjectPresence::Absent,
             Err(unseen) => return unknown(&subject, unseen),
         };
         match Metadata::deserialize(&found["metadata"]) {
@@ -243,12 +249,12 @@ impl ByAdapter<'_> {
                 let lingers = metadata.deletion_timestamp.as_ref().map(|since| format!("being deleted since {since}"));
                 self.there(cluster, &subject, metadata, before, self.differs(object, &found), lingers).await
             }
-            Err(_) => Seen::Unknown("the answer is not an object".into()),
+            Err(_) => ObjectPresence::Unknown("the answer is not an object".into()),
         }
     }
 
     /// Returns the declared fields that differ in the cluster, masked.
-    pub(super) fn differs(&self, object: &plan::Direct, found: &Value) -> Vec<FieldDiff> {
+    pub(super) fn differs(&self, object: &plan::DirectObject, found: &Value) -> Vec<FieldDiff> {
         let Ok(declared) = serde_json::from_slice::<Value>(&object.manifest) else { return Vec::new() };
         let differs = compare::differences(&declared, found);
         let as_spec = || oam::as_spec(&declared).is_some_and(|object| compare::differences(&object, found).is_empty());
@@ -264,20 +270,20 @@ impl ByAdapter<'_> {
         cluster: &Cluster,
         subject: &Subject<'_>,
         metadata: Metadata,
-        before: &Before,
+        before: &StateBeforeCall,
         differs: Vec<FieldDiff>,
         lingers: Option<String>,
-    ) -> Seen {
+    ) -> ObjectPresence {
         let change = match before {
-            Before::There { uid, resource_version, .. } if *uid == metadata.uid => {
+            StateBeforeCall::There { uid, resource_version, .. } if *uid == metadata.uid => {
                 if *resource_version == metadata.resource_version { Change::Unchanged } else { Change::Configured }
             }
-            Before::NoObject
-            | Before::Absent
-            | Before::There { .. }
-            | Before::Shared(_)
-            | Before::Kept(..)
-            | Before::Barred(_) => Change::Created,
+            StateBeforeCall::NoObject
+            | StateBeforeCall::Absent
+            | StateBeforeCall::There { .. }
+            | StateBeforeCall::Shared(_)
+            | StateBeforeCall::Kept(..)
+            | StateBeforeCall::Barred(_) => Change::Created,
         };
         let foreign = match owner(&metadata, &self.cx.plan.design.id) {
             Owner::Ours => None,
@@ -295,16 +301,16 @@ impl ByAdapter<'_> {
             uid: metadata.uid,
             resource_version: metadata.resource_version,
         };
-        Seen::There(Box::new(There { foreign, change, differs, lingers, object }))
+        ObjectPresence::There(Box::new(There { foreign, change, differs, lingers, object }))
     }
 }
 
-fn is_another(metadata: &Metadata, before: &Before) -> bool {
-    matches!(before, Before::There { uid, .. } if *uid != metadata.uid)
+fn is_another(metadata: &Metadata, before: &StateBeforeCall) -> bool {
+    matches!(before, StateBeforeCall::There { uid, .. } if *uid != metadata.uid)
 }
 
-fn unknown(subject: &Subject<'_>, unseen: Unseen) -> Seen {
-    Seen::Unknown(match unseen {
+fn unknown(subject: &Subject<'_>, unseen: Unseen) -> ObjectPresence {
+    ObjectPresence::Unknown(match unseen {
         Unseen::NotServed => format!("kind {} of {} is not served", subject.kind, subject.api_version),
         Unseen::Unreadable(verdict) => verdict.failure().message.clone(),
     })

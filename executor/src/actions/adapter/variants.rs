@@ -4,9 +4,9 @@ use futures::future::join_all;
 use switchyard_proto::v1::Change;
 use tokio::time::{Duration, Instant, sleep};
 
-use super::{ByAdapter, before::Before};
+use super::{ByAdapter, before::StateBeforeCall};
 use crate::{
-    actions::{Attempt, Order},
+    actions::{AttemptRequest, AttemptResult},
     plan::{self, Work},
     policy::responses::classify::Verdict,
 };
@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 impl ByAdapter<'_> {
     /// Carries a step out on all of its clusters. As with clusters that are equal, a failure on one keeps the adapter from those that
     /// it has not been called for.
-    pub(in crate::actions) async fn carry_out(&self, order: &Order) -> Attempt {
+    pub(in crate::actions) async fn carry_out(&self, order: &AttemptRequest) -> AttemptResult {
         let plan = &self.cx.plan;
         let mut variants = plan.steps[order.step].works().iter().filter_map(Work::adapter);
         let first = variants.next().expect("the step is that of an adapter");
@@ -25,7 +25,7 @@ impl ByAdapter<'_> {
         let mut attempt = self.call(first, &of_call).await;
         for work in variants {
             if attempt.result.is_err() {
-                attempt.checked.extend(work.clusters.iter().map(|&at| Before::NoObject.account(at, false)));
+                attempt.checked.extend(work.clusters.iter().map(|&at| StateBeforeCall::NoObject.account(at, false)));
                 continue;
             }
             of_call = self.for_one_call(order);
@@ -39,8 +39,8 @@ impl ByAdapter<'_> {
     }
 
     /// Returns the order with the time of one call.
-    fn for_one_call(&self, order: &Order) -> Order {
-        Order {
+    fn for_one_call(&self, order: &AttemptRequest) -> AttemptRequest {
+        AttemptRequest {
             deadline: order.deadline.min(Instant::now() + self.cx.plan.time_of_call()),
             without: order.without.clone(),
             progress: order.progress.clone(),
@@ -50,23 +50,24 @@ impl ByAdapter<'_> {
     }
 
     /// Repeats a call that may pass later. The schedule would repeat the whole step, and so the calls that have been made already.
-    async fn call_until_final(&self, work: &plan::Adapter, order: &Order) -> Attempt {
+    async fn call_until_final(&self, work: &plan::AdapterWork, order: &AttemptRequest) -> AttemptResult {
         let began = Instant::now();
         let mut tries = 0;
         loop {
             let attempt = self.call(work, order).await;
-            let Err(Verdict::Again { failure, patience, .. }) = &attempt.result else { return attempt };
+            let Err(Verdict::Again { failure, retry_policy, .. }) = &attempt.result else { return attempt };
             tries += 1;
-            let has_time = Instant::now() + PAUSE < order.deadline.min(began + patience.budget);
-            if !has_time || tries >= patience.tries || order.stop.run_until_cancelled(sleep(PAUSE)).await.is_none() {
-                return Attempt { result: Err(Verdict::Refused(failure.clone())), ..attempt };
+            let has_time = Instant::now() + PAUSE < order.deadline.min(began + retry_policy.budget);
+            if !has_time || tries >= retry_policy.tries || order.stop.run_until_cancelled(sleep(PAUSE)).await.is_none()
+            {
+                return AttemptResult { result: Err(Verdict::Refused(failure.clone())), ..attempt };
             }
         }
     }
 }
 
 /// Returns the result of a step whose variants have succeeded so far, after one more.
-fn followed_by(mut earlier: Attempt, mut next: Attempt) -> Attempt {
+fn followed_by(mut earlier: AttemptResult, mut next: AttemptResult) -> AttemptResult {
     let change = earlier.result.as_ref().map(|done| done.change).unwrap_or_default();
     match &mut next.result {
         Ok(done) => {
@@ -82,7 +83,7 @@ fn followed_by(mut earlier: Attempt, mut next: Attempt) -> Attempt {
     }
     earlier.checked.append(&mut next.checked);
     earlier.warnings.append(&mut next.warnings);
-    Attempt { sent: earlier.sent + next.sent, checked: earlier.checked, warnings: earlier.warnings, ..next }
+    AttemptResult { sent: earlier.sent + next.sent, checked: earlier.checked, warnings: earlier.warnings, ..next }
 }
 
 fn together(one: Change, other: Change) -> Change {

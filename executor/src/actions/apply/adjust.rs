@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::failed;
 use crate::{
-    actions::task::Task,
-    kubernetes::objects::apply::{self, Marks, Outcome, Patch, Rehearsed},
+    actions::task::ObjectTask,
+    kubernetes::objects::apply::{self, DryRunApplied, OwnershipDiff, Patch, PatchOutcome},
     policy::{
         fields::{self, Pointer, filled, ignore},
         responses::{
@@ -30,14 +30,14 @@ pub(in crate::actions) struct Adjusted<'a> {
 }
 
 /// Returns the ignored fields. The number of replicas is one of them if the design has dropped it for an autoscaler.
-pub(super) async fn ignored(task: &Task<'_>, declared: &Value, live: &Value) -> Result<Vec<Pointer>, Verdict> {
-    let Task { cluster, subject, order, .. } = task;
+pub(super) async fn ignored(task: &ObjectTask<'_>, declared: &Value, live: &Value) -> Result<Vec<Pointer>, Verdict> {
+    let ObjectTask { cluster, subject, order, .. } = task;
     let mut ignored = task.policy.ignored.clone();
     let scales_it = |autoscaler: &Value| fields::scale_target(autoscaler) == Some((subject.kind, subject.name));
     if task.resource.namespaced
         && task.drops_replicas(declared, live)
         && (task.has_autoscaler()
-            || apply::autoscalers(cluster, subject, order.answer_deadline).await?.iter().any(scales_it))
+            || apply::autoscalers(cluster, subject, order.response_deadline).await?.iter().any(scales_it))
     {
         ignored.push(fields::replicas());
     }
@@ -45,9 +45,9 @@ pub(super) async fn ignored(task: &Task<'_>, declared: &Value, live: &Value) -> 
 }
 
 /// Reports whether the object has to be read before it is applied.
-pub(in crate::actions) fn needs_read(task: &Task<'_>) -> bool {
+pub(in crate::actions) fn needs_read(task: &ObjectTask<'_>) -> bool {
     // Without a record of earlier runs nothing is listed, so the object may exist although no list has shown it.
-    let may_exist = task.signs.is_some() || task.inventory.past(task.at).is_none();
+    let may_exist = task.signs.is_some() || task.inventory.design_history(task.at).is_none();
     !task.is_of_an_adapter()
         && (!task.policy.ignored.is_empty()
             || task.signs.is_some_and(|signs| signs.needs_adjusting)
@@ -55,19 +55,19 @@ pub(in crate::actions) fn needs_read(task: &Task<'_>) -> bool {
 }
 
 /// Reports whether only the response can show a service account that should have gone.
-pub(in crate::actions) fn may_hide_account(task: &Task<'_>) -> bool {
+pub(in crate::actions) fn may_hide_account(task: &ObjectTask<'_>) -> bool {
     task.signs.is_none()
         && filled::may_have_pods(task.subject.api_version, task.subject.kind)
         && !task.is_of_an_adapter()
 }
 
-pub(in crate::actions) fn has_stale_account(task: &Task<'_>, object: &Value) -> bool {
+pub(in crate::actions) fn has_stale_account(task: &ObjectTask<'_>, object: &Value) -> bool {
     filled::stale_account(&task.declared_beside(object), object).is_some()
 }
 
 /// Reads the object, and adjusts the patch to it.
 pub(in crate::actions) async fn to_live<'a>(
-    task: &Task<'_>,
+    task: &ObjectTask<'_>,
     patch: &Patch<'a>,
     may_overwrite: bool,
 ) -> Result<Adjusted<'a>, Verdict> {
@@ -89,16 +89,16 @@ pub(in crate::actions) async fn to_live<'a>(
 
 /// Applies the object in a dry run. `before` is the object as it was listed or read.
 pub(in crate::actions) async fn dry_run(
-    task: &Task<'_>,
+    task: &ObjectTask<'_>,
     patch: &Patch<'_>,
-    marks: Marks,
+    ownership_diff: OwnershipDiff,
     before: Option<Value>,
-) -> Outcome<Rehearsed> {
+) -> PatchOutcome<DryRunApplied> {
     let cluster = task.cluster;
-    let deadline = task.order.answer_deadline;
+    let deadline = task.order.response_deadline;
     if !needs_read(task) {
-        let outcome = apply::rehearse(cluster, patch, marks, before, deadline).await;
-        let after = outcome.result.as_ref().ok().and_then(|it| it.after.as_ref());
+        let outcome = apply::dry_run(cluster, patch, ownership_diff, before, deadline).await;
+        let after = outcome.result.as_ref().ok().and_then(|rehearsed| rehearsed.after.as_ref());
         if !(may_hide_account(task) && after.is_some_and(|after| has_stale_account(task, after))) {
             return outcome;
         }
@@ -114,7 +114,7 @@ pub(in crate::actions) async fn dry_run(
         if last.replace(patch.manifest.clone()).is_some_and(|last| last == patch.manifest) {
             return outcome;
         }
-        outcome = Box::pin(apply::rehearse(cluster, &patch, marks, live, deadline)).await;
+        outcome = Box::pin(apply::dry_run(cluster, &patch, ownership_diff, live, deadline)).await;
         if !is_conflict(&outcome) {
             return outcome;
         }
@@ -122,6 +122,6 @@ pub(in crate::actions) async fn dry_run(
     failed(classify::changed_meanwhile(&task.subject))
 }
 
-pub(in crate::actions) fn is_conflict<T>(outcome: &Outcome<T>) -> bool {
+pub(in crate::actions) fn is_conflict<T>(outcome: &PatchOutcome<T>) -> bool {
     outcome.result.as_ref().is_err_and(|verdict| verdict.failure().reason == Reason::Conflict)
 }

@@ -7,15 +7,15 @@ use switchyard_proto::v1::Existing;
 
 use super::adjust;
 use crate::{
-    actions::task::Task,
-    kubernetes::objects::apply::{Applied, Marks, Rehearsed},
+    actions::task::ObjectTask,
+    kubernetes::objects::apply::{AppliedObject, DryRunApplied, OwnershipDiff},
     policy::{
-        ownership::{Conflict, Owner, is_a_mark, is_of_a_design, manager_in},
+        ownership::{FieldConflict, Owner, is_of_a_design, is_ownership_metadata, manager_in},
         responses::{
             classify::{self, Verdict},
             failure::Failure,
         },
-        write::{self, Resolution, Treatment},
+        write::{self, Resolution, WriteTreatment},
     },
     wire::Metadata,
 };
@@ -34,12 +34,12 @@ pub(super) enum Settled {
         /// The design that the object is taken from, if it has one.
         from: Option<String>,
     },
-    Share(Box<Shared>),
+    Share(Box<SharedObject>),
 }
 
 /// An object that stays as it is, because it belongs to another design and matches the manifest.
-pub(in crate::actions) struct Shared {
-    pub(in crate::actions) applied: Applied,
+pub(in crate::actions) struct SharedObject {
+    pub(in crate::actions) applied: AppliedObject,
     /// The design that it belongs to.
     pub(in crate::actions) with: Box<str>,
     pub(in crate::actions) metadata: Metadata,
@@ -47,33 +47,33 @@ pub(in crate::actions) struct Shared {
 
 /// Refuses an existing object without an ownership label, if the run does not adopt those. The object is read for that, unless a
 /// list by the label has shown it.
-pub(in crate::actions) async fn refuse_unlabelled(task: &Task<'_>) -> Result<(), Verdict> {
+pub(in crate::actions) async fn refuse_unlabelled(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     if task.options().existing != Existing::RefuseUnmarked || task.seen.is_some() || task.is_protected() {
         return Ok(());
     }
     match Box::pin(task.read_metadata()).await? {
-        Some(metadata) if task.treatment(&metadata) == Treatment::RefuseUnlabelled => {
-            Err(classify::unmarked(&task.subject))
+        Some(metadata) if task.treatment(&metadata) == WriteTreatment::RefuseUnlabelled => {
+            Err(classify::unowned(&task.subject))
         }
         _ => Ok(()),
     }
 }
 
 /// Finds the way past a conflict over fields.
-pub(super) async fn settle(task: &Task<'_>, failure: Failure) -> Result<Settled, Verdict> {
-    let Some(conflict) = Conflict::of(&failure.causes) else { return Err(Verdict::Refused(failure)) };
+pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Settled, Verdict> {
+    let Some(conflict) = FieldConflict::of(&failure.causes) else { return Err(Verdict::Refused(failure)) };
     let options = task.options();
-    let design = match !task.is_protected() && (conflict.over_the_mark || !conflict.designs.is_empty()) {
+    let design = match !task.is_protected() && (conflict.over_ownership_label || !conflict.designs.is_empty()) {
         true => other_design(task, &conflict, &failure).await?,
         false => None,
     };
     let may_take = conflict.others
         && (design.is_none() || options.existing == Existing::TakeOver)
         && !options.take_over_managers.is_empty();
-    let facts = write::Conflict {
+    let facts = write::ApplyConflictFacts {
         design: design.as_deref(),
         with_others: conflict.others,
-        only_annotations: failure.causes.iter().all(|cause| is_a_mark(&cause.field)),
+        only_annotations: failure.causes.iter().all(|cause| is_ownership_metadata(&cause.field)),
         may_force: options.force_conflicts
             || task.is_of_an_adapter()
             || (may_take && takes_over_all(task, &failure).await?),
@@ -89,7 +89,11 @@ pub(super) async fn settle(task: &Task<'_>, failure: Failure) -> Result<Settled,
 }
 
 /// Returns the other design that the object belongs to. If it has no ownership label at all, a design that owns fields counts.
-async fn other_design(task: &Task<'_>, conflict: &Conflict<'_>, failure: &Failure) -> Result<Option<String>, Verdict> {
+async fn other_design(
+    task: &ObjectTask<'_>,
+    conflict: &FieldConflict<'_>,
+    failure: &Failure,
+) -> Result<Option<String>, Verdict> {
     let metadata = task.read_metadata().await?.ok_or_else(|| classify::gone_meanwhile(failure.clone()))?;
     if metadata.deletion_timestamp.is_some() {
         return Err(classify::being_deleted(&task.subject));
@@ -103,16 +107,20 @@ async fn other_design(task: &Task<'_>, conflict: &Conflict<'_>, failure: &Failur
 }
 
 /// Reports whether a conflict is only with managers whose fields the run takes over.
-async fn takes_over_all(task: &Task<'_>, conflict: &Failure) -> Result<bool, Verdict> {
+async fn takes_over_all(task: &ObjectTask<'_>, conflict: &Failure) -> Result<bool, Verdict> {
     let taken = task.taken();
     let takes_objects = task.options().existing == Existing::TakeOver;
     let is_taken = |manager: &str| taken.has(manager) || (takes_objects && is_of_a_design(manager));
-    if !conflict.causes.iter().all(|it| is_a_mark(&it.field) || manager_in(&it.message).is_some_and(is_taken)) {
+    if !conflict
+        .causes
+        .iter()
+        .all(|cause| is_ownership_metadata(&cause.field) || manager_in(&cause.message).is_some_and(is_taken))
+    {
         return Ok(false);
     }
     // A failure has only the first causes. A forced dry run shows everybody who would lose a field.
-    match adjust::dry_run(task, &task.patch(true).await, Marks::Count, None).await.result {
-        Ok(Rehearsed { before: Some(before), after: Some(after), .. }) => Ok(!taken.is_exceeded(&before, &after)),
+    match adjust::dry_run(task, &task.patch(true).await, OwnershipDiff::Count, None).await.result {
+        Ok(DryRunApplied { before: Some(before), after: Some(after), .. }) => Ok(!taken.is_exceeded(&before, &after)),
         Ok(_) | Err(Verdict::Refused(_)) => Ok(true),
         Err(verdict) => Err(verdict),
     }
@@ -120,9 +128,13 @@ async fn takes_over_all(task: &Task<'_>, conflict: &Failure) -> Result<bool, Ver
 
 /// Checks with a dry run that an object of the design `other` matches the manifest: apart from the ownership label and its
 /// annotations, no field may change.
-pub(in crate::actions) async fn share(task: &Task<'_>, other: &str, conflict: Failure) -> Result<Shared, Verdict> {
-    let dry_run = adjust::dry_run(task, &task.patch(true).await, Marks::Aside, None).await;
-    let Rehearsed { applied, diff, before, .. } = match dry_run.result {
+pub(in crate::actions) async fn share(
+    task: &ObjectTask<'_>,
+    other: &str,
+    conflict: Failure,
+) -> Result<SharedObject, Verdict> {
+    let dry_run = adjust::dry_run(task, &task.patch(true).await, OwnershipDiff::Aside, None).await;
+    let DryRunApplied { applied, diff, before, .. } = match dry_run.result {
         Ok(result) => result,
         Err(Verdict::Refused(_)) => {
             return Err(classify::owned_by_design(&task.subject, &task.describe(other).await, &[], conflict));
@@ -133,6 +145,10 @@ pub(in crate::actions) async fn share(task: &Task<'_>, other: &str, conflict: Fa
         let differs: Vec<_> = diff.iter().take(NAMED).map(|field| field.path.as_str()).collect();
         return Err(classify::owned_by_design(&task.subject, &task.describe(other).await, &differs, conflict));
     }
-    let metadata = before.as_ref().map(Metadata::of).filter(|it| it.deletion_timestamp.is_none());
-    Ok(Shared { applied, with: other.into(), metadata: metadata.ok_or_else(|| classify::gone_meanwhile(conflict))? })
+    let metadata = before.as_ref().map(Metadata::of).filter(|metadata| metadata.deletion_timestamp.is_none());
+    Ok(SharedObject {
+        applied,
+        with: other.into(),
+        metadata: metadata.ok_or_else(|| classify::gone_meanwhile(conflict))?,
+    })
 }

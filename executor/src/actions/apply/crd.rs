@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::hold::Left;
+use super::hold::UntouchedObject;
 use crate::{
-    actions::{Attempt, Ready, task::Task},
+    actions::{AttemptResult, Ready, task::ObjectTask},
     kubernetes::{
         client::discovery::Resource,
         objects::listing::{self, Kind},
@@ -26,7 +26,7 @@ const NAMED: usize = 5;
 
 /// Checks a CRD that a deployment is about to change. Returns the step's result if the CRD stays as it is, and else perhaps a
 /// warning.
-pub(in crate::actions) async fn before_apply(task: &Task<'_>) -> Result<Option<String>, Box<Attempt>> {
+pub(in crate::actions) async fn before_apply(task: &ObjectTask<'_>) -> Result<Option<String>, Box<AttemptResult>> {
     let keeps = task.options().keep_crds_in_use;
     // A CRD that no list has shown may exist all the same. Changing it takes the fields of another manager, so in other runs a
     // warning is not worth reading each new one.
@@ -36,7 +36,9 @@ pub(in crate::actions) async fn before_apply(task: &Task<'_>) -> Result<Option<S
     }
     let live = match task.read().await {
         Ok(Some(live)) if !fields::is_held(&live) => live,
-        Err(verdict) if keeps || matches!(verdict, Verdict::Again { .. }) => return Err(Attempt::ended(verdict).into()),
+        Err(verdict) if keeps || matches!(verdict, Verdict::Again { .. }) => {
+            return Err(AttemptResult::ended(verdict).into());
+        }
         Ok(_) | Err(_) => return Ok(None),
     };
     let change = Replacement { live: &live, target: &task.declared_beside(&live) };
@@ -49,7 +51,7 @@ pub(in crate::actions) async fn before_apply(task: &Task<'_>) -> Result<Option<S
         return Ok(Some(capped(&format!("the new CRD may destroy data: {loss}"))));
     }
     let warning = capped(&format!("the CRD was left as it is, since the planned one may destroy data: {loss}"));
-    let mut attempt = Left::read(task, &live, vec![warning]).into_attempt(task);
+    let mut attempt = UntouchedObject::read(task, &live, vec![warning]).into_attempt(task);
     if let Ok(done) = &mut attempt.result {
         done.readiness = (task.options().wait_until_ready && !task.cx.plan.dry_run).then(Ready::served);
     }
@@ -57,7 +59,7 @@ pub(in crate::actions) async fn before_apply(task: &Task<'_>) -> Result<Option<S
 }
 
 /// Describes what objects would lose, or why that is not known. `None` if they lose nothing.
-pub(in crate::actions) async fn loss(task: &Task<'_>, change: Replacement<'_>) -> Option<String> {
+pub(in crate::actions) async fn loss(task: &ObjectTask<'_>, change: Replacement<'_>) -> Option<String> {
     if let Some(version) = change.stored_version() {
         return Some(format!("it lacks version {version}, in which objects have been stored"));
     }
@@ -86,7 +88,7 @@ pub(in crate::actions) async fn loss(task: &Task<'_>, change: Replacement<'_>) -
             }
             fields.into_iter().for_each(|field| _ = lost.entry(field).or_insert_with(|| live.label()));
         };
-        if let Err(why) = listing::each(task.cluster, &kind, "", task.order.answer_deadline, check).await {
+        if let Err(why) = listing::each(task.cluster, &kind, "", task.order.response_deadline, check).await {
             return Some(format!(
                 "it lacks fields or versions, and the objects could not be checked for them: {}",
                 String::from(why)

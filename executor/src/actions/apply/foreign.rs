@@ -4,10 +4,10 @@
 use serde_json::Value;
 use switchyard_proto::v1::Existing;
 
-use super::{adjust, hold::Left};
+use super::{adjust, hold::UntouchedObject};
 use crate::{
-    actions::{inventory::deadline_of, task::Task},
-    kubernetes::objects::apply::Marks,
+    actions::{inventory::deadline_of, task::ObjectTask},
+    kubernetes::objects::apply::OwnershipDiff,
     policy::{
         deletion::is_kept_crd,
         ownership::{Owner, helm::Release},
@@ -28,7 +28,7 @@ const NAMED: usize = 5;
 /// # Errors
 ///
 /// Refuses an object that the run may not write.
-pub(in crate::actions) async fn look(task: &Task<'_>) -> Result<Option<Box<Left>>, Verdict> {
+pub(in crate::actions) async fn look(task: &ObjectTask<'_>) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     if task.seen.is_some() || task.tracking.is_some() {
         return refuse_of_copy(task).await.map(|()| None);
     }
@@ -49,13 +49,16 @@ pub(in crate::actions) async fn look(task: &Task<'_>) -> Result<Option<Box<Left>
 }
 
 /// A design with an id of its own is deployed without a list, and the charts of a registry may have objects of their design.
-fn is_guarded(task: &Task<'_>) -> bool {
+fn is_guarded(task: &ObjectTask<'_>) -> bool {
     let is_direct = !task.is_of_an_adapter() && !task.is_protected() && !task.cx.plan.names_charts;
     is_direct && task.cx.state.instance.is_derived && !task.options().adopts_from_helm
 }
 
 /// Does the same as [`look`] for an object that was read.
-pub(in crate::actions) async fn of_release(task: &Task<'_>, live: &Value) -> Result<Option<Box<Left>>, Verdict> {
+pub(in crate::actions) async fn of_release(
+    task: &ObjectTask<'_>,
+    live: &Value,
+) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let metadata = Metadata::of(live);
     let instance = &task.cx.state.instance;
     let Some(release) = Release::of(&metadata) else { return Ok(None) };
@@ -69,7 +72,7 @@ pub(in crate::actions) async fn of_release(task: &Task<'_>, live: &Value) -> Res
         || (write::may_share(task.options().existing, &task.object.head) && differing(task).await?.is_empty());
     if is_left {
         let warning = capped(&format!("it belongs to {release}, and was left as it is"));
-        return Ok(Some(Left::read(task, live, vec![warning]).into()));
+        return Ok(Some(UntouchedObject::read(task, live, vec![warning]).into()));
     }
     let text = format!(
         "{} belongs to {release}; remove it from that release or from this deployment, or set `existing` to EXISTING_TAKE_OVER",
@@ -79,7 +82,7 @@ pub(in crate::actions) async fn of_release(task: &Task<'_>, live: &Value) -> Res
 }
 
 /// Refuses to change an object that so far only other copies use, such as a ClusterRoleBinding whose subjects are in their namespace.
-pub(in crate::actions) async fn refuse_of_copy(task: &Task<'_>) -> Result<(), Verdict> {
+pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     let (Some(tracking), Some(copies)) = (&task.tracking, task.cluster.copies.get()) else { return Ok(()) };
     let is_only_of_copies = tracking.default_namespaces.is_subset(copies)
         && !tracking.default_namespaces.contains(&task.options().default_namespace);
@@ -101,7 +104,7 @@ pub(in crate::actions) async fn refuse_of_copy(task: &Task<'_>) -> Result<(), Ve
 }
 
 /// Returns the first fields that an apply would change, apart from the design's marks.
-async fn differing(task: &Task<'_>) -> Result<Vec<String>, Verdict> {
-    let tried = Box::pin(adjust::dry_run(task, &task.patch(true).await, Marks::Aside, None)).await.result?;
+async fn differing(task: &ObjectTask<'_>) -> Result<Vec<String>, Verdict> {
+    let tried = Box::pin(adjust::dry_run(task, &task.patch(true).await, OwnershipDiff::Aside, None)).await.result?;
     Ok(tried.diff.into_iter().take(NAMED).map(|field| field.path).collect())
 }

@@ -5,17 +5,17 @@ use switchyard_proto::v1::{Evidence, Existing, Standing};
 
 use crate::{
     actions::{
-        Attempt, Observed,
-        inventory::{Seen, Signs},
-        task::{Task, done, unchanged},
+        AttemptResult, Observed,
+        inventory::{InventoryObject, Signs},
+        task::{ObjectTask, done, unchanged},
     },
-    kubernetes::objects::apply::Applied,
+    kubernetes::objects::apply::AppliedObject,
     policy::{
         deletion::Live,
         fields,
         ownership::tracking::Tracking,
         responses::classify::{self, Verdict},
-        write::Treatment,
+        write::WriteTreatment,
     },
     wire::Metadata,
 };
@@ -29,17 +29,17 @@ const NOT_ADOPTED: &str =
     "it is create-only and exists without the design's mark, so it is neither adopted nor removed with the design";
 
 /// An object that stays as it is.
-pub(in crate::actions) struct Left {
-    pub(in crate::actions) applied: Applied,
+pub(in crate::actions) struct UntouchedObject {
+    pub(in crate::actions) applied: AppliedObject,
     pub(in crate::actions) evidence: Evidence,
     pub(in crate::actions) warnings: Vec<String>,
     /// Token for its state, in a dry run or a comparison.
     pub(in crate::actions) token: String,
 }
 
-impl Left {
+impl UntouchedObject {
     /// Returns an object as a list has shown it.
-    pub(in crate::actions) fn listed(seen: &Seen) -> Self {
+    pub(in crate::actions) fn listed(seen: &InventoryObject) -> Self {
         Self {
             applied: seen.as_applied(),
             evidence: Evidence::Listed,
@@ -49,7 +49,7 @@ impl Left {
     }
 
     /// Returns an object as a read has shown it.
-    pub(in crate::actions) fn read(task: &Task<'_>, live: &Value, warnings: Vec<String>) -> Self {
+    pub(in crate::actions) fn read(task: &ObjectTask<'_>, live: &Value, warnings: Vec<String>) -> Self {
         let mut applied = unchanged(Metadata::of(live));
         let mut token = String::new();
         // Only a run waits for the object, and only the others return a token.
@@ -61,17 +61,20 @@ impl Left {
     }
 
     /// Returns the result of a step that waits for nothing. That of a dry run or a comparison has the token.
-    pub(in crate::actions) fn into_attempt(self, task: &Task<'_>) -> Attempt {
+    pub(in crate::actions) fn into_attempt(self, task: &ObjectTask<'_>) -> AttemptResult {
         let plan = &task.cx.plan;
         let standing = if plan.compares { Standing::AsAsked } else { Standing::Unspecified };
         let observed = plan.dry_run.then(|| Box::new(Observed { token: self.token, standing, ..Observed::default() }));
-        Attempt { observed, ..Attempt::new(Ok(done(&task.subject, self.applied, self.evidence)), 0, self.warnings) }
+        AttemptResult {
+            observed,
+            ..AttemptResult::new(Ok(done(&task.subject, self.applied, self.evidence)), 0, self.warnings)
+        }
     }
 }
 
 /// Completes the task with what is known of its object, and returns the object if it stays as it is. It is read only if it is
 /// paused or create-only, or the list of its kind has failed.
-pub(in crate::actions) async fn look(task: &mut Task<'_>) -> Result<Option<Box<Left>>, Verdict> {
+pub(in crate::actions) async fn look(task: &mut ObjectTask<'_>) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let is_create_only = task.policy.is_create_only;
     if task.is_of_an_adapter() || !(is_create_only || task.inventory.may_be_there(task.cx, task.at)) {
         return Ok(None);
@@ -83,15 +86,15 @@ pub(in crate::actions) async fn look(task: &mut Task<'_>) -> Result<Option<Box<L
     task.seen = Some(seen);
     task.signs = Some(seen.signs);
     task.tracking = seen.tracking.clone();
-    let Signs { is_paused, is_terminating, is_create_only: is_marked, .. } = seen.signs;
-    if is_paused || task.policy.is_paused || if is_create_only { is_terminating } else { is_marked } {
+    let Signs { is_paused, is_terminating, is_create_only: has_create_only_marker, .. } = seen.signs;
+    if is_paused || task.policy.is_paused || if is_create_only { is_terminating } else { has_create_only_marker } {
         return Box::pin(read(task, true)).await;
     }
-    Ok(is_create_only.then(|| Left::listed(seen).into()))
+    Ok(is_create_only.then(|| UntouchedObject::listed(seen).into()))
 }
 
 /// Reads the object and decides whether it stays as it is. Unless it `may_stay`, a refused read does not keep it from being applied.
-async fn read(task: &mut Task<'_>, may_stay: bool) -> Result<Option<Box<Left>>, Verdict> {
+async fn read(task: &mut ObjectTask<'_>, may_stay: bool) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let live = match task.read().await {
         Ok(Some(live)) => live,
         Err(verdict) if may_stay || matches!(verdict, Verdict::Again { .. }) => return Err(verdict),
@@ -110,7 +113,7 @@ async fn read(task: &mut Task<'_>, may_stay: bool) -> Result<Option<Box<Left>>, 
 }
 
 /// Returns an object that no list has shown if it is paused, and the run would get past a conflict with it.
-pub(super) async fn in_conflict(task: &Task<'_>) -> Option<Box<Left>> {
+pub(super) async fn in_conflict(task: &ObjectTask<'_>) -> Option<Box<UntouchedObject>> {
     let options = task.options();
     let may_force =
         options.force_conflicts || options.existing == Existing::TakeOver || !options.take_over_managers.is_empty();
@@ -121,10 +124,10 @@ pub(super) async fn in_conflict(task: &Task<'_>) -> Option<Box<Left>> {
 }
 
 /// Decides whether a live object stays as it is.
-pub(in crate::actions) fn decide(task: &Task<'_>, live: &Value) -> Result<Option<Box<Left>>, Verdict> {
+pub(in crate::actions) fn decide(task: &ObjectTask<'_>, live: &Value) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let is_paused = fields::is_paused(live) || task.policy.is_paused;
-    let mark = fields::create_only_mark(live).filter(|_| !task.policy.is_create_only);
-    if !is_paused && !task.policy.is_create_only && mark.is_none() {
+    let marker = fields::create_only_marker(live).filter(|_| !task.policy.is_create_only);
+    if !is_paused && !task.policy.is_create_only && marker.is_none() {
         return Ok(None);
     }
     let metadata = Metadata::of(live);
@@ -134,11 +137,11 @@ pub(in crate::actions) fn decide(task: &Task<'_>, live: &Value) -> Result<Option
     }
     let is_ours = match task.treatment(&metadata) {
         _ if task.is_protected() => true,
-        Treatment::Update => true,
-        Treatment::Adopt | Treatment::TakeOver(_) => false,
-        Treatment::RefuseUnlabelled => return Err(classify::unmarked(subject)),
+        WriteTreatment::Update => true,
+        WriteTreatment::Adopt | WriteTreatment::TakeOver(_) => false,
+        WriteTreatment::RefuseUnlabelled => return Err(classify::unowned(subject)),
         // It is refused or shared, as any other object of another design.
-        Treatment::Share(_) | Treatment::Refuse(_) => return Ok(None),
+        WriteTreatment::Share(_) | WriteTreatment::Refuse(_) => return Ok(None),
     };
     if is_paused {
         let api_version = subject.api_version;
@@ -146,12 +149,12 @@ pub(in crate::actions) fn decide(task: &Task<'_>, live: &Value) -> Result<Option
         let plural = &task.resource.plural;
         task.cx.judge(task.at, Some(task.order.step)).paused(Live { api_version, kind, plural, metadata: &metadata });
     }
-    let warning = match mark {
+    let warning = match marker {
         _ if is_paused => Some(PAUSED.into()),
         _ if !is_ours => Some(NOT_ADOPTED.into()),
-        mark => mark.map(|mark| {
-            format!("it was left as it is, because the live object has `{mark}`; remove that to update it")
+        marker => marker.map(|marker| {
+            format!("it was left as it is, because the live object has `{marker}`; remove that to update it")
         }),
     };
-    Ok(Some(Left::read(task, live, warning.into_iter().collect()).into()))
+    Ok(Some(UntouchedObject::read(task, live, warning.into_iter().collect()).into()))
 }

@@ -4,11 +4,11 @@ use serde_json::Value;
 
 use super::adjust;
 use crate::{
-    actions::task::Task,
+    actions::task::ObjectTask,
     policy::{
         fields::{
             self, ignore,
-            others::{self, Fate, Field},
+            others::{self, ForeignField, ForeignFieldOutcome},
         },
         responses::{classify::Verdict, failure::capped},
     },
@@ -16,9 +16,9 @@ use crate::{
 
 /// Returns the fields that go, because the run takes their managers over, and those that stay.
 pub(in crate::actions) async fn undeclared(
-    task: &Task<'_>,
+    task: &ObjectTask<'_>,
     object: &Value,
-) -> Result<(Vec<Field>, Vec<Field>), Verdict> {
+) -> Result<(Vec<ForeignField>, Vec<ForeignField>), Verdict> {
     let declared = serde_json::from_slice(task.declared()).unwrap_or_default();
     let mut ignored = adjust::ignored(task, &declared, object).await?;
     ignored.extend(task.has_autoscaler().then(fields::replicas));
@@ -26,7 +26,12 @@ pub(in crate::actions) async fn undeclared(
 }
 
 /// Returns the warnings about fields. The keys of list items are values of the object, and may be secret.
-pub(in crate::actions) fn warnings(task: &Task<'_>, object: &Value, fields: &[Field], fate: Fate) -> Vec<String> {
+pub(in crate::actions) fn warnings(
+    task: &ObjectTask<'_>,
+    object: &Value,
+    fields: &[ForeignField],
+    fate: ForeignFieldOutcome,
+) -> Vec<String> {
     if fields.is_empty() {
         return Vec::new();
     }

@@ -1,17 +1,17 @@
 //! Namespaces that no design may own, such as `default`. A design that contains one becomes one of its users.
 
-use super::hold::Left;
+use super::hold::UntouchedObject;
 use crate::{
     actions::{
-        Attempt, Ready,
+        AttemptResult, Ready,
         manifests::{is_labelled, without_records},
-        task::Task,
+        task::ObjectTask,
     },
     policy::{
         ownership::{
             Owner,
-            tracking::{Tracking, User, user_key},
-            without_marks,
+            tracking::{SharingDesign, Tracking, user_key},
+            without_ownership_metadata,
         },
         proof::{Stamped, Wanted, prove_fields},
         responses::classify::Verdict,
@@ -21,21 +21,21 @@ use crate::{
 
 /// Prepares the manifest, with the record of its use in place of the ownership label. No list by that label shows the Namespace, so
 /// it is read. Returns the result if it needs no write.
-pub(in crate::actions) async fn prepare(task: &mut Task<'_>) -> Option<Attempt> {
+pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Option<AttemptResult> {
     let cx = task.cx;
     let options = task.options();
     let instance = &cx.state.instance;
     let declared = serde_json::from_slice(&without_records(&task.object.manifest)).ok();
-    let mut manifest = without_marks(declared.filter(|_| is_labelled(task.object))?);
+    let mut manifest = without_ownership_metadata(declared.filter(|_| is_labelled(task.object))?);
     // The origin in the record comes from the lists.
     task.listed().await;
     let found = match task.read().await {
-        Err(verdict @ Verdict::Again { .. }) => return Some(Attempt::ended(verdict)),
+        Err(verdict @ Verdict::Again { .. }) => return Some(AttemptResult::ended(verdict)),
         found => found.ok().flatten().unwrap_or_default(),
     };
     let metadata = Metadata::of(&found);
     task.tracking = Tracking::of(&instance.id, &metadata, &task.address());
-    let user = User { tracking: task.wanted_tracking(), ..User::default() };
+    let user = SharingDesign { tracking: task.wanted_tracking(), ..SharingDesign::default() };
     for (map, value) in [("labels", "true".to_owned()), ("annotations", user.text())] {
         let map = Some(&mut manifest["metadata"][map]).filter(|map| map.is_object() || map.is_null())?;
         map[user_key(&instance.id)] = value.into();
@@ -49,7 +49,7 @@ pub(in crate::actions) async fn prepare(task: &mut Task<'_>) -> Option<Attempt> 
     {
         return None;
     }
-    let mut attempt = Left::read(task, &found, Vec::new()).into_attempt(task);
+    let mut attempt = UntouchedObject::read(task, &found, Vec::new()).into_attempt(task);
     if let Ok(done) = &mut attempt.result {
         done.readiness = (options.wait_until_ready && !cx.plan.dry_run).then(Ready::served);
     }

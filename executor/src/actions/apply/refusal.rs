@@ -8,10 +8,10 @@ use std::sync::OnceLock;
 use serde_json::{Value, json};
 
 use crate::{
-    actions::{pods, task::Task},
+    actions::{pods, task::ObjectTask},
     kubernetes::objects::{
-        apply::{self, Outcome, Patch},
-        listing::Unlisted,
+        apply::{self, Patch, PatchOutcome},
+        listing::ListError,
         owners,
         remove::{self, Removed},
     },
@@ -21,15 +21,15 @@ use crate::{
         ownership::{is_of_a_design, manager_in, managers},
         responses::{
             classify::{self, Verdict},
-            failure::{Cause, Failure, Reason, capped},
+            failure::{Failure, FailureCause, Reason, capped},
         },
-        write::Treatment,
+        write::WriteTreatment,
     },
     wire::Metadata,
 };
 
 /// Returns the failure of a request that was refused for this reason.
-pub(super) fn of<T>(outcome: &Outcome<T>, reason: Reason) -> Option<Failure> {
+pub(super) fn of<T>(outcome: &PatchOutcome<T>, reason: Reason) -> Option<Failure> {
     match &outcome.result {
         Err(Verdict::Refused(failure)) if failure.reason == reason => Some(failure.clone()),
         Ok(_) | Err(_) => None,
@@ -38,7 +38,7 @@ pub(super) fn of<T>(outcome: &Outcome<T>, reason: Reason) -> Option<Failure> {
 
 /// Returns the object if former field managers may be why an apply was refused: that of format version 1, or that of a former
 /// owner. Beside conflicting, they keep fields that the manifest has dropped, and these can make the object invalid.
-pub(in crate::actions) async fn to_migrate(task: &Task<'_>, verdict: &Verdict) -> Option<Value> {
+pub(in crate::actions) async fn to_migrate(task: &ObjectTask<'_>, verdict: &Verdict) -> Option<Value> {
     let Verdict::Refused(Failure { reason, causes, .. }) = verdict else { return None };
     if !(*reason == Reason::Invalid || causes.iter().any(is_with_a_design)) {
         return None;
@@ -46,12 +46,12 @@ pub(in crate::actions) async fn to_migrate(task: &Task<'_>, verdict: &Verdict) -
     task.read().await.ok()?.filter(|object| managers::needs_migration(object, &task.cx.state.instance))
 }
 
-pub(in crate::actions) fn is_with_a_design(cause: &Cause) -> bool {
+pub(in crate::actions) fn is_with_a_design(cause: &FailureCause) -> bool {
     manager_in(&cause.message).is_some_and(is_of_a_design)
 }
 
 /// Returns the object if it is `invalid` only because of fields that the run removes anyway.
-pub(super) async fn to_clear(task: &Task<'_>, invalid: &Failure) -> Option<Value> {
+pub(super) async fn to_clear(task: &ObjectTask<'_>, invalid: &Failure) -> Option<Value> {
     let options = task.options();
     let may_be = options.force_conflicts
         || !options.take_over_managers.is_empty()
@@ -65,8 +65,9 @@ pub(super) async fn to_clear(task: &Task<'_>, invalid: &Failure) -> Option<Value
 }
 
 /// Returns the object if the run may write it, and the manifest alone is valid.
-async fn if_valid_as_new(task: &Task<'_>, live: Value) -> Option<Value> {
-    let stays_with_another = matches!(task.treatment(&Metadata::of(&live)), Treatment::Share(_) | Treatment::Refuse(_));
+async fn if_valid_as_new(task: &ObjectTask<'_>, live: Value) -> Option<Value> {
+    let stays_with_another =
+        matches!(task.treatment(&Metadata::of(&live)), WriteTreatment::Share(_) | WriteTreatment::Refuse(_));
     if fields::is_paused(&live) || stays_with_another {
         return None;
     }
@@ -78,7 +79,7 @@ async fn if_valid_as_new(task: &Task<'_>, live: Value) -> Option<Value> {
 }
 
 /// Takes the nulls that make a custom resource `invalid` out of what the task sends. Returns a warning if there were any.
-pub(super) async fn drop_nulls(task: &Task<'_>, invalid: &Failure) -> Option<String> {
+pub(super) async fn drop_nulls(task: &ObjectTask<'_>, invalid: &Failure) -> Option<String> {
     let mut manifest = custom_resource(task).await?;
     let fields = refused::drop_nulls(&mut manifest, &invalid.causes);
     fields.first()?;
@@ -87,23 +88,23 @@ pub(super) async fn drop_nulls(task: &Task<'_>, invalid: &Failure) -> Option<Str
 }
 
 /// Returns the object and the operations of a JSON patch for it, if it is `invalid` only because an apply cannot empty a field.
-pub(super) async fn to_empty(task: &Task<'_>, invalid: &Failure) -> Option<(Value, Vec<Value>)> {
+pub(super) async fn to_empty(task: &ObjectTask<'_>, invalid: &Failure) -> Option<(Value, Vec<Value>)> {
     let manifest = custom_resource(task).await?;
     let mut places = refused::empty(&manifest, &invalid.causes);
     places.first()?;
     let live = task.read().await.ok()??;
-    places.retain(|it| live.pointer(it).is_some_and(|held| Some(held) != manifest.pointer(it)));
+    places.retain(|place| live.pointer(place).is_some_and(|held| Some(held) != manifest.pointer(place)));
     places.first()?;
-    let replace = |it: &String| json!({"op": "replace", "path": it, "value": manifest.pointer(it)});
+    let replace = |place: &String| json!({"op": "replace", "path": place, "value": manifest.pointer(place)});
     Some((if_valid_as_new(task, live).await?, places.iter().map(replace).collect()))
 }
 
-async fn custom_resource(task: &Task<'_>) -> Option<Value> {
+async fn custom_resource(task: &ObjectTask<'_>) -> Option<Value> {
     let is_meant = is_custom(task.subject.api_version) && !task.is_of_an_adapter();
     if is_meant { serde_json::from_slice(&task.manifest().await).ok() } else { None }
 }
 
-pub(in crate::actions) fn stale_strategy(task: &Task<'_>, live: &Value) -> Option<Value> {
+pub(in crate::actions) fn stale_strategy(task: &ObjectTask<'_>, live: &Value) -> Option<Value> {
     filled::stale_strategy(&task.declared_beside(live), live)
 }
 
@@ -112,7 +113,7 @@ pub(in crate::actions) fn stale_strategy(task: &Task<'_>, live: &Value) -> Optio
 /// # Errors
 ///
 /// Returns the verdict if that is asked for and not possible.
-pub(super) async fn to_recreate(task: &Task<'_>, immutable: &Failure) -> Result<Option<Value>, Verdict> {
+pub(super) async fn to_recreate(task: &ObjectTask<'_>, immutable: &Failure) -> Result<Option<Value>, Verdict> {
     let head = &task.object.head;
     let by_run = task.options().recreate_immutable;
     if task.is_of_an_adapter() || !(by_run || task.policy.recreates(head, &Value::Null, false)) {
@@ -140,16 +141,19 @@ pub(super) async fn to_recreate(task: &Task<'_>, immutable: &Failure) -> Result<
         pods::before_step(task.cx, task.at, task.order).await;
     }
     let uid = OnceLock::from(metadata.uid);
-    match remove::rehearse(task.cluster, &task.removal(&uid), task.order.answer_deadline).await.result? {
+    match remove::dry_run(task.cluster, &task.removal(&uid), task.order.response_deadline).await.result? {
         Removed { kept: Some(kept), .. } => Err(not_recreated(task, immutable, &kept.about("it"))),
         Removed { kept: None, .. } => Ok(Some(live)),
     }
 }
 
 /// Says which claims would be deleted with an object, or that this is not known; `None` if there are none.
-pub(in crate::actions) async fn claims_at_risk(task: &Task<'_>, object: &Metadata) -> Result<Option<String>, Verdict> {
+pub(in crate::actions) async fn claims_at_risk(
+    task: &ObjectTask<'_>,
+    object: &Metadata,
+) -> Result<Option<String>, Verdict> {
     const NAMED: usize = 5;
-    Ok(match owners::claims_of(task.cluster, object, task.order.answer_deadline).await {
+    Ok(match owners::claims_of(task.cluster, object, task.order.response_deadline).await {
         Ok(claims) if claims.is_empty() => None,
         Ok(claims) => {
             let more = if claims.len() > NAMED { format!(" and {} more", claims.len() - NAMED) } else { String::new() };
@@ -157,26 +161,26 @@ pub(in crate::actions) async fn claims_at_risk(task: &Task<'_>, object: &Metadat
             Some(format!("deleting it would delete the PersistentVolumeClaims that it owns ({names}{more})"))
         }
         // Of the kinds of Kubernetes only a StatefulSet owns claims, and its spec says so.
-        Err(Unlisted::Forbidden(_)) if !is_custom(task.subject.api_version) => None,
-        Err(Unlisted::Forbidden(why)) => {
+        Err(ListError::Forbidden(_)) if !is_custom(task.subject.api_version) => None,
+        Err(ListError::Forbidden(why)) => {
             Some(format!("it may own PersistentVolumeClaims, which could not be checked ({why})"))
         }
-        Err(Unlisted::Failed(why)) => return Err(classify::contents_unknown(&task.subject, &why)),
+        Err(ListError::Failed(why)) => return Err(classify::contents_unknown(&task.subject, &why)),
     })
 }
 
 /// Checks that the object could be created, if those that are `gone` did not exist.
-pub(in crate::actions) async fn validate_as_new(task: &Task<'_>, gone: &[Value]) -> Result<(), Verdict> {
+pub(in crate::actions) async fn validate_as_new(task: &ObjectTask<'_>, gone: &[Value]) -> Result<(), Verdict> {
     let mut manifest = as_new(task).await;
     if task.subject.kind == "Service" {
         fields::release(&mut manifest, &gone.iter().flat_map(fields::allocated).collect::<Vec<_>>());
     }
     let patch = Patch { manifest: manifest.to_string().into(), ..task.patch(false).await };
-    apply::validate_as_new(task.cluster, &patch, task.order.answer_deadline).await
+    apply::validate_as_new(task.cluster, &patch, task.order.response_deadline).await
 }
 
 /// Returns the manifest without the uid that binds it to the present object.
-pub(in crate::actions) async fn as_new(task: &Task<'_>) -> Value {
+pub(in crate::actions) async fn as_new(task: &ObjectTask<'_>) -> Value {
     let mut manifest: Value = serde_json::from_slice(&task.manifest().await).unwrap_or_default();
     if let Some(Value::Object(metadata)) = manifest.get_mut("metadata") {
         metadata.shift_remove("uid");
@@ -184,7 +188,7 @@ pub(in crate::actions) async fn as_new(task: &Task<'_>) -> Value {
     manifest
 }
 
-fn not_recreated(task: &Task<'_>, immutable: &Failure, why: &str) -> Verdict {
+fn not_recreated(task: &ObjectTask<'_>, immutable: &Failure, why: &str) -> Verdict {
     let fields: Vec<_> = immutable.causes.iter().map(|cause| cause.field.as_str()).collect();
     let name = classify::name(&task.subject);
     let text = format!("{name} changes an immutable field ({}) and is not recreated: {why}", fields.join(", "));

@@ -6,10 +6,10 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use percent_encoding::percent_decode_str;
 use tokio::time::{Duration, Instant, sleep};
 
-use super::{Key, identity::version};
+use super::{ChartKey, identity::version};
 use crate::{
     backoff::Backoff,
-    clients::helm::{self, Bounds, Call, Folder, Helm, archive},
+    clients::helm::{self, Bounds, Folder, Helm, HelmCall, archive},
     mask::Secrets,
     policy::responses::{
         classify,
@@ -35,13 +35,13 @@ fn is_busy(error: &helm::Error) -> bool {
 
 /// Chart that has been fetched and checked. Its file is removed when the value is dropped.
 pub(super) struct Fetched {
-    pub(super) about: archive::About,
+    pub(super) about: archive::ChartMetadata,
     pub(super) path: PathBuf,
     _folder: Folder,
 }
 
 /// Fetches the chart with helm and checks it.
-pub(super) async fn fetch(helm: &Helm, key: &Key, bounds: Bounds<'_>) -> Result<Fetched, Failure> {
+pub(super) async fn fetch(helm: &Helm, key: &ChartKey, bounds: Bounds<'_>) -> Result<Fetched, Failure> {
     let shown = key.shown();
     let secrets = Secrets::of_url(&key.url);
     let unfetchable = |error: helm::Error| {
@@ -53,10 +53,10 @@ pub(super) async fn fetch(helm: &Helm, key: &Key, bounds: Bounds<'_>) -> Result<
     // use the archive's name.
     let destination = folder.path().join("chart");
     std::fs::create_dir(&destination).map_err(|error| unfetchable(error.into()))?;
-    let Source { mut arguments, files } = source(key);
+    let HelmChartSource { mut arguments, files } = source(key);
     arguments.push(format!("--destination={}", destination.display()));
-    let about = helm::About { chart: &shown, ..Default::default() };
-    let call = Call { command: "pull", arguments, waits: false, files, memory: MEMORY, about };
+    let about = helm::HelmSpanFields { chart: &shown, ..Default::default() };
+    let call = HelmCall { command: "pull", arguments, waits: false, files, memory: MEMORY, about };
     let mut retries = 0;
     while let Err(error) = helm.call(&call, bounds).await {
         let pause = BACKOFF.after(retries).pause();
@@ -90,14 +90,14 @@ pub(super) async fn fetch(helm: &Helm, key: &Key, bounds: Bounds<'_>) -> Result<
 }
 
 /// Arguments and files with which helm finds the chart.
-struct Source {
+struct HelmChartSource {
     arguments: Vec<String>,
     files: Vec<(&'static str, String)>,
 }
 
 /// Returns the chart's location and the credentials for it. Other users can read a command line, so credentials are in
 /// files. So is the URL of an archive, because its query may be a signature.
-fn source(key: &Key) -> Source {
+fn source(key: &ChartKey) -> HelmChartSource {
     let url = switchyard_proto::without_userinfo(&key.url);
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
     let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -113,23 +113,23 @@ fn source(key: &Key) -> Source {
 
 type Login = Option<[String; 2]>;
 
-fn of_registry(url: &str, host: &str, login: Login, version: &str) -> Source {
+fn of_registry(url: &str, host: &str, login: Login, version: &str) -> HelmChartSource {
     let name = "registry.json";
     let mut arguments = vec![url.to_owned()];
     if !version.is_empty() {
         arguments.push(format!("--version={version}"));
     }
     let files = login.map(|[user, password]| {
-        arguments.push(format!("--registry-config={}", Call::file(name)));
+        arguments.push(format!("--registry-config={}", HelmCall::file(name)));
         let auth = BASE64_STANDARD.encode(format!("{user}:{password}"));
         (name, serde_json::json!({"auths": {host: {"auth": auth}}}).to_string())
     });
-    Source { arguments, files: files.into_iter().collect() }
+    HelmChartSource { arguments, files: files.into_iter().collect() }
 }
 
 /// Presents an archive as the only chart of a repository whose index is already cached. Helm takes the URL from that
 /// index, and sends the credentials only to this host.
-fn of_archive(url: &str, host: &str, login: Login) -> Source {
+fn of_archive(url: &str, host: &str, login: Login) -> HelmChartSource {
     let repositories = "repositories.yaml";
     let index = "chart-index.yaml";
     let [user, password] = login.unwrap_or_default();
@@ -139,8 +139,8 @@ fn of_archive(url: &str, host: &str, login: Login) -> Source {
     let listed = serde_json::json!({"apiVersion": "v1", "entries": {"chart": [
         {"apiVersion": "v2", "name": "chart", "version": "0.0.0", "urls": [url]}
     ]}});
-    let config = format!("--repository-config={}", Call::file(repositories));
-    Source {
+    let config = format!("--repository-config={}", HelmCall::file(repositories));
+    HelmChartSource {
         arguments: vec!["chart/chart".into(), config, "--repository-cache=.".into()],
         files: vec![(repositories, known.to_string()), (index, listed.to_string())],
     }
@@ -158,9 +158,13 @@ mod tests {
             "https://robot:p%40ss:word@charts/x-1.0.0.tgz",
             "https://robot:p%40ss:word@charts/x-1.0.0.tgz?X-Amz-Signature=5f1c",
         ] {
-            let key =
-                Key { cluster: ClusterIx::from(0), url: url.into(), version: String::new(), namespace: String::new() };
-            let Source { arguments, files } = source(&key);
+            let key = ChartKey {
+                cluster: ClusterIx::from(0),
+                url: url.into(),
+                version: String::new(),
+                namespace: String::new(),
+            };
+            let HelmChartSource { arguments, files } = source(&key);
             let secret = ["robot", "ss:word", "5f1c"];
             assert!(!secret.iter().any(|secret| arguments.concat().contains(secret)), "{arguments:?}");
             let message = files.iter().map(|(_, text)| text.as_str()).collect::<String>();

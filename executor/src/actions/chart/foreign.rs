@@ -3,20 +3,20 @@
 
 use std::collections::BTreeSet;
 
-use super::{Charts, Failed, Task, fetch::Fetched, manifest::Object, release::Listed};
+use super::{ChartInstaller, ChartTask, Failed, fetch::Fetched, manifest::ReleaseObject, release::ListedRelease};
 use crate::{
-    kubernetes::objects::contents::{self, Own},
+    kubernetes::objects::contents::{self, ContentDeletionRules},
     plan::kind,
     policy::{
-        deletion::{Content, Judge, Live},
+        deletion::{ContentClass, DeletionJudge, Live},
         responses::failure::{self, Failure, Reason},
     },
     wire::Metadata,
 };
 
-impl Charts {
+impl ChartInstaller {
     /// Refuses to remove a release while its definitions and namespaces hold objects of others.
-    pub(super) async fn may_be_removed(&self, task: &Task<'_>, release: &Listed) -> Result<(), Failed> {
+    pub(super) async fn may_be_removed(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<(), Failed> {
         let objects = self.objects(task, release).await?;
         let what = format!("{} is kept", task.place(release));
         self.hold_nothing_of_others(task, release, objects.iter().filter(|object| !object.is_kept), &what).await
@@ -26,16 +26,16 @@ impl Charts {
     /// would remove it.
     pub(super) async fn may_be_upgraded(
         &self,
-        task: &Task<'_>,
+        task: &ChartTask<'_>,
         chart: &Fetched,
-        release: &Listed,
+        release: &ListedRelease,
     ) -> Result<(), Failed> {
         let objects = self.objects(task, release).await?;
-        let holds = |object: &&Object| !object.is_kept && (object.is_definition() || object.is_namespace());
+        let holds = |object: &&ReleaseObject| !object.is_kept && (object.is_crd() || object.is_namespace());
         if !objects.iter().any(|object| holds(&object)) {
             return Ok(());
         }
-        let named = |object: &Object| (object.kind.clone(), object.name.clone());
+        let named = |object: &ReleaseObject| (object.kind.clone(), object.name.clone());
         let stays: BTreeSet<_> = self.rendered(task, chart, release).await?.iter().map(named).collect();
         let goes = objects.iter().filter(|object| !object.is_kept && !stays.contains(&named(object)));
         let what = match release.version_of(&chart.about.name) == Some(&chart.about.version) {
@@ -49,26 +49,26 @@ impl Charts {
     /// others.
     async fn hold_nothing_of_others<'a>(
         &self,
-        task: &Task<'_>,
-        release: &Listed,
-        objects: impl Iterator<Item = &'a Object> + Clone,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+        objects: impl Iterator<Item = &'a ReleaseObject> + Clone,
         what: &str,
     ) -> Result<(), Failed> {
         let cluster = task.cluster;
         let deadline = task.bounds.deadline;
-        let judge = Judge { state: &self.state, at: task.key.cluster, step: None };
+        let judge = DeletionJudge { state: &self.state, at: task.key.cluster, step: None };
         let deletes_foreign = self.plan.options.delete_foreign;
         let judge = |object: Live<'_>| match is_of_release(object.metadata, &release.name, &release.namespace) {
-            true if judge.is_asked_to_keep(object) => Content::Kept,
-            true => Content::NoLoss,
+            true if judge.is_asked_to_keep(object) => ContentClass::Kept,
+            true => ContentClass::NoLoss,
             false => judge.content(object, deletes_foreign),
         };
         let deletes_crd = &|name: &str| self.state.deletes_crd(task.key.cluster, name);
-        let own = Own { judge: &judge, deletes_foreign, deletes_crd };
-        let names: Vec<_> = objects.clone().filter(|o| o.is_definition()).map(|object| object.name.as_str()).collect();
+        let own = ContentDeletionRules { judge: &judge, deletes_foreign, deletes_crd };
+        let names: Vec<_> = objects.clone().filter(|o| o.is_crd()).map(|object| object.name.as_str()).collect();
         let mut looks = Vec::new();
         if !names.is_empty() {
-            looks.push(contents::of_definitions(cluster, &names, &own, deadline).await);
+            looks.push(contents::of_crds(cluster, &names, &own, deadline).await);
         }
         for namespace in objects.filter(|object| object.is_namespace()) {
             looks.push(contents::of_namespace(cluster, &namespace.name, &own, &self.default_objects, deadline).await);
@@ -98,9 +98,9 @@ impl Charts {
     }
 }
 
-impl Object {
-    fn is_definition(&self) -> bool {
-        kind::is_definition(&self.api_version, &self.kind)
+impl ReleaseObject {
+    fn is_crd(&self) -> bool {
+        kind::is_crd(&self.api_version, &self.kind)
     }
 
     fn is_namespace(&self) -> bool {

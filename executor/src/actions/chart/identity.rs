@@ -12,14 +12,14 @@ pub(super) const LABEL: &str = "switchyard.chart";
 
 /// A chart without its version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Identity {
+pub(super) struct ChartIdentity {
     /// Without credentials and query.
     repository: String,
     /// As in the URL. Nearly always also the chart's own name.
     pub(super) name: String,
 }
 
-impl Identity {
+impl ChartIdentity {
     pub(super) fn of(url: &str) -> Self {
         let url = switchyard_proto::without_userinfo(url);
         let (scheme, rest) = url.split_once("://").unwrap_or(("", &url));
@@ -38,7 +38,7 @@ impl Identity {
     }
 
     /// Returns the label that marks a release of this chart.
-    pub(super) fn mark(&self) -> String {
+    pub(super) fn label(&self) -> String {
         let text = format!("{}/{}", self.repository, self.name);
         format!("{LABEL}={}", Uuid::new_v5(&Uuid::NAMESPACE_URL, text.as_bytes()))
     }
@@ -83,11 +83,12 @@ pub(super) fn version(text: &str) -> Option<semver::Version> {
 /// Returns the version in `listed`, a chart's name and version as helm shows them, if it is the chart `name`. `handler-2-0.2.0` could be
 /// a pre-release of version 2 of `handler`, but is far more likely of `handler-2`; the name of its `release` is another sign.
 pub(super) fn version_in<'a>(listed: &'a str, release: &str, name: &str) -> Option<&'a str> {
-    let after = |name: &str| listed.strip_prefix(name)?.strip_prefix('-').filter(|it| version(it).is_some());
-    let is_of_other = |it: &str| {
-        (!begins_as_version(it) && file(it).1.is_some()) || (release.len() > name.len() && after(release).is_some())
+    let after = |name: &str| listed.strip_prefix(name)?.strip_prefix('-').filter(|suffix| version(suffix).is_some());
+    let is_of_other = |suffix: &str| {
+        (!begins_as_version(suffix) && file(suffix).1.is_some())
+            || (release.len() > name.len() && after(release).is_some())
     };
-    after(name).filter(|it| !is_of_other(it))
+    after(name).filter(|suffix| !is_of_other(suffix))
 }
 
 #[cfg(test)]
@@ -109,10 +110,10 @@ mod tests {
             ("oci://h/charts/app:1.2.3", "oci://h/charts/app@sha256:00", "app"),
             ("https://h/app.tgz", "https://h/app.tgz#x", "app"),
         ] {
-            let one = Identity::of(one);
-            let other = Identity::of(other);
+            let one = ChartIdentity::of(one);
+            let other = ChartIdentity::of(other);
             assert_eq!(one, other);
-            assert_eq!((one.name.as_str(), one.mark()), (name, other.mark()));
+            assert_eq!((one.name.as_str(), one.label()), (name, other.label()));
         }
     }
 
@@ -126,10 +127,10 @@ mod tests {
             "oci://h/app",
             "oci://h/charts/app",
         ];
-        let mut marks: Vec<_> = urls.iter().map(|url| Identity::of(url).mark()).collect();
-        marks.sort();
-        marks.dedup();
-        assert_eq!(marks.len(), urls.len());
+        let mut labels: Vec<_> = urls.iter().map(|url| ChartIdentity::of(url).label()).collect();
+        labels.sort();
+        labels.dedup();
+        assert_eq!(labels.len(), urls.len());
     }
 
     #[test]

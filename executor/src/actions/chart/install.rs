@@ -8,23 +8,23 @@ use std::cmp::Ordering;
 use switchyard_proto::v1::Change;
 
 use super::{
-    Charts, Done, Failed, Task,
+    ChartInstaller, ChartResult, ChartTask, Failed,
     fetch::Fetched,
     identity::version,
-    release::{Listed, Put, Whose},
-    values::Values,
+    release::{ListedRelease, Put, ReleaseFilter},
+    values::ReleaseValues,
 };
 use crate::policy::responses::failure::{Failure, Reason};
 
-impl Charts {
+impl ChartInstaller {
     /// Installs the chart, unless it is installed already.
-    pub(super) async fn install(&self, task: &Task<'_>) -> Result<Done, Failed> {
+    pub(super) async fn install(&self, task: &ChartTask<'_>) -> Result<ChartResult, Failed> {
         let values = self.wanted(task.key)?;
-        let task = &Task { values: values.as_ref(), ..*task };
+        let task = &ChartTask { values: values.as_ref(), ..*task };
         let namespace = &task.key.namespace;
         if !self.plan.options.upgrade_dependencies {
             // Its mark identifies the release without fetching the chart.
-            let ours = self.releases(task, Whose::OfChart).await?;
+            let ours = self.releases(task, ReleaseFilter::OfChart).await?;
             let there = ours.into_iter().find(|release| {
                 release.namespace == *namespace && release.is_deployed() && release.version_of(&release.name).is_some()
             });
@@ -38,7 +38,7 @@ impl Charts {
         }
         let chart = self.fetch(task.key, task.bounds).await?;
         let name = chart.about.name.as_str();
-        let releases = self.releases(task, Whose::Anybodys).await?;
+        let releases = self.releases(task, ReleaseFilter::Anybodys).await?;
         let under_its_name = releases.iter().find(|release| release.name == name && release.namespace == *namespace);
         if let Some(release) = under_its_name {
             return self.over(task, &chart, release).await.map_err(|failed| Failed { release: name.into(), ..failed });
@@ -52,7 +52,12 @@ impl Charts {
     }
 
     /// Handles a release that already has the chart's name (case 343).
-    async fn over(&self, task: &Task<'_>, chart: &Fetched, release: &Listed) -> Result<Done, Failed> {
+    async fn over(
+        &self,
+        task: &ChartTask<'_>,
+        chart: &Fetched,
+        release: &ListedRelease,
+    ) -> Result<ChartResult, Failed> {
         let upgrades = self.plan.options.upgrade_dependencies;
         let name = chart.about.name.as_str();
         let place = task.place(release);
@@ -67,7 +72,7 @@ impl Charts {
         match release.status.as_str() {
             "deployed" if upgrades => {
                 let recorded = self.recorded(task, release).await?;
-                self.upgrade(&Task { recorded: Some(&recorded), ..*task }, chart, release, there).await
+                self.upgrade(&ChartTask { recorded: Some(&recorded), ..*task }, chart, release, there).await
             }
             "deployed" => self.left(task, release, format!("installed already, from {}", release.chart)).await,
             "failed" if !self.is_ours(task, release).await? => conflict(format!(
@@ -77,7 +82,7 @@ impl Charts {
             )),
             "failed" => {
                 let recorded = self.recorded(task, release).await?;
-                let task = &Task { recorded: Some(&recorded), ..*task };
+                let task = &ChartTask { recorded: Some(&recorded), ..*task };
                 let history = self.history(task, release).await?;
                 let worked_once = history.iter().any(|revision| revision.worked());
                 match history.last() {
@@ -114,16 +119,22 @@ impl Charts {
 
     /// Upgrades a release that Switchyard installed, if its version or its values differ. It is only downgraded if the registry
     /// names the version beside the chart's URL.
-    async fn upgrade(&self, task: &Task<'_>, chart: &Fetched, release: &Listed, there: &str) -> Result<Done, Failed> {
+    async fn upgrade(
+        &self,
+        task: &ChartTask<'_>,
+        chart: &Fetched,
+        release: &ListedRelease,
+        there: &str,
+    ) -> Result<ChartResult, Failed> {
         let wanted = chart.about.version.as_str();
         let order = match (version(there), version(wanted)) {
             (Some(there), Some(wanted)) => wanted.cmp_precedence(&there),
             // Helm accepts no such version.
             _ => Ordering::Greater,
         };
-        let defaults = Values::defaults();
+        let defaults = ReleaseValues::defaults();
         let values = if self.has_lost_its_values(task, release).await? { Some(&defaults) } else { task.values };
-        let task = &Task { values, ..*task };
+        let task = &ChartTask { values, ..*task };
         let has_values = values.is_none_or(|values| task.recorded.is_some_and(|recorded| values.are(recorded)));
         if release.is_deployed() && there == wanted && has_values {
             return Ok(unchanged(release, format!("installed already, from {}", release.chart)));
@@ -154,7 +165,12 @@ impl Charts {
     }
 
     /// Returns the result for a release that is left as it is, whatever its values are.
-    async fn left(&self, task: &Task<'_>, release: &Listed, mut note: String) -> Result<Done, Failed> {
+    async fn left(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+        mut note: String,
+    ) -> Result<ChartResult, Failed> {
         if self.has_other_values(task, release).await? {
             note.push_str("; its values are not those in the registry");
         }
@@ -162,8 +178,8 @@ impl Charts {
     }
 
     /// Returns the note on a chart that is installed as a release of another name or namespace.
-    fn elsewhere(&self, task: &Task<'_>, release: &Listed) -> String {
-        let Listed { name, namespace, chart, .. } = release;
+    fn elsewhere(&self, task: &ChartTask<'_>, release: &ListedRelease) -> String {
+        let ListedRelease { name, namespace, chart, .. } = release;
         let mut note = format!("installed already, as release {name} in namespace {namespace}, from {chart}");
         let wanted = self.namespaces.get(&(task.key.cluster, task.key.identity()));
         if let Some(wanted) = wanted.filter(|wanted| wanted.len() > 1) {
@@ -174,6 +190,6 @@ impl Charts {
     }
 }
 
-fn unchanged(release: &Listed, note: String) -> Done {
-    Done { change: Change::Unchanged, release: release.name.clone(), note }
+fn unchanged(release: &ListedRelease, note: String) -> ChartResult {
+    ChartResult { change: Change::Unchanged, release: release.name.clone(), note }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{Charts, Failed, Task, fetch::Fetched, release::Listed};
+use super::{ChartInstaller, ChartTask, Failed, fetch::Fetched, release::ListedRelease};
 use crate::{
     kubernetes::client::discovery,
     policy::responses::failure::{Failure, Reason},
@@ -13,7 +13,7 @@ use crate::{
 
 /// Object of a release, with the fields that matter here.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Object {
+pub(super) struct ReleaseObject {
     pub(super) api_version: String,
     pub(super) kind: String,
     pub(super) name: String,
@@ -21,9 +21,13 @@ pub(super) struct Object {
     pub(super) is_kept: bool,
 }
 
-impl Charts {
+impl ChartInstaller {
     /// Returns the objects of a release.
-    pub(super) async fn objects(&self, task: &Task<'_>, release: &Listed) -> Result<Vec<Object>, Failed> {
+    pub(super) async fn objects(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+    ) -> Result<Vec<ReleaseObject>, Failed> {
         let manifest = self.manifest(task, release).await?;
         parsed(task, release, manifest).await
     }
@@ -31,10 +35,10 @@ impl Charts {
     /// Returns the objects that a release would have after an upgrade.
     pub(super) async fn rendered(
         &self,
-        task: &Task<'_>,
+        task: &ChartTask<'_>,
         chart: &Fetched,
-        release: &Listed,
-    ) -> Result<Vec<Object>, Failed> {
+        release: &ListedRelease,
+    ) -> Result<Vec<ReleaseObject>, Failed> {
         let manifest = self.rendering(task, chart, release).await?;
         parsed(task, release, manifest).await
     }
@@ -43,11 +47,11 @@ impl Charts {
     /// second release would conflict (case 345).
     pub(super) async fn is_for_the_cluster(
         &self,
-        task: &Task<'_>,
+        task: &ChartTask<'_>,
         chart: &Fetched,
-        release: &Listed,
+        release: &ListedRelease,
     ) -> Result<bool, Failed> {
-        if chart.about.has_definitions {
+        if chart.about.has_crds {
             return Ok(true);
         }
         let objects = self.objects(task, release).await?;
@@ -69,7 +73,7 @@ impl Charts {
 }
 
 /// Parses a manifest on a blocking thread: the largest have some MiB.
-async fn parsed(task: &Task<'_>, release: &Listed, manifest: String) -> Result<Vec<Object>, Failed> {
+async fn parsed(task: &ChartTask<'_>, release: &ListedRelease, manifest: String) -> Result<Vec<ReleaseObject>, Failed> {
     let read = tokio::task::spawn_blocking(move || read(&manifest)).await;
     let read = read.unwrap_or_else(|error| Err(error.to_string()));
     read.map_err(|why| {
@@ -79,7 +83,7 @@ async fn parsed(task: &Task<'_>, release: &Listed, manifest: String) -> Result<V
 }
 
 /// Parses a manifest: YAML documents, some of which may be lists.
-fn read(manifest: &str) -> Result<Vec<Object>, String> {
+fn read(manifest: &str) -> Result<Vec<ReleaseObject>, String> {
     let mut objects = Vec::new();
     for document in documents(manifest) {
         let value: Value =
@@ -109,12 +113,12 @@ fn documents(manifest: &str) -> Vec<String> {
     documents
 }
 
-fn gather(value: &Value, objects: &mut Vec<Object>) {
+fn gather(value: &Value, objects: &mut Vec<ReleaseObject>) {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     if let Some(items) = value["items"].as_array().filter(|_| text(&value["kind"]).ends_with("List")) {
         return items.iter().for_each(|item| gather(item, objects));
     }
-    objects.push(Object {
+    objects.push(ReleaseObject {
         api_version: text(&value["apiVersion"]),
         kind: text(&value["kind"]),
         name: text(&value["metadata"]["name"]),

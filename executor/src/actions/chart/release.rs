@@ -5,13 +5,13 @@ use serde_json::{Map, Value};
 use switchyard_proto::v1::Change;
 
 use super::{
-    Charts, Done, Failed, Task, Work,
+    ChartInstaller, ChartResult, ChartTask, ChartWorkMode, Failed,
     fetch::Fetched,
     identity,
-    values::{self, Values},
+    values::{self, ReleaseValues},
 };
 use crate::{
-    clients::helm::{self, Action, Call},
+    clients::helm::{self, Action, HelmCall},
     kubernetes::objects::namespace,
     mask::{Secrets, Unmasked},
     plan::outcome::UnitOutcome,
@@ -42,7 +42,7 @@ pub(super) enum Put {
 
 /// Filter for releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Whose {
+pub(super) enum ReleaseFilter {
     /// Those that Switchyard installed from this chart.
     OfChart,
     /// Those that Switchyard installed from any chart.
@@ -54,7 +54,7 @@ pub(super) enum Whose {
 
 /// Line of `helm list`: the last revision of a release.
 #[derive(Debug, Deserialize)]
-pub(super) struct Listed {
+pub(super) struct ListedRelease {
     pub(super) name: String,
     pub(super) namespace: String,
     pub(super) status: String,
@@ -62,7 +62,7 @@ pub(super) struct Listed {
     pub(super) chart: String,
 }
 
-impl Listed {
+impl ListedRelease {
     pub(super) fn is_deployed(&self) -> bool {
         self.status == "deployed"
     }
@@ -82,29 +82,29 @@ struct Rendered {
 /// Line of `helm history`, which begins with the oldest revision.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Revision {
+pub(super) struct HelmRevision {
     status: String,
     pub(super) description: Unmasked,
 }
 
-impl Revision {
+impl HelmRevision {
     /// Reports whether this revision was once deployed.
     pub(super) fn worked(&self) -> bool {
         ["deployed", "superseded"].contains(&self.status.as_str())
     }
 }
 
-impl Task<'_> {
+impl ChartTask<'_> {
     /// Returns the name of a release for messages.
-    pub(super) fn place(&self, release: &Listed) -> String {
+    pub(super) fn place(&self, release: &ListedRelease) -> String {
         format!("release {} in namespace {} of cluster {}", release.name, release.namespace, self.cluster.name)
     }
 }
 
-impl Charts {
+impl ChartInstaller {
     /// Installs or upgrades the chart, or does a dry run of that.
-    pub(super) async fn put(&self, task: &Task<'_>, chart: &Fetched, put: Put) -> Result<Done, Failed> {
-        let Task { key, cluster, .. } = task;
+    pub(super) async fn put(&self, task: &ChartTask<'_>, chart: &Fetched, put: Put) -> Result<ChartResult, Failed> {
+        let ChartTask { key, cluster, .. } = task;
         let release = chart.about.name.as_str();
         let mut arguments = vec![release.to_owned(), chart.path.display().to_string()];
         arguments.extend(PINS.map(str::to_owned));
@@ -119,9 +119,9 @@ impl Charts {
         let installs = change == Change::Created;
         // With server-side apply helm 4.3.1 also changes existing definitions that are in the chart's crds, or fails on
         // them. Without it they stay as they are, whoever installed them (case 341).
-        let server_side = !(installs && chart.about.has_definitions);
+        let server_side = !(installs && chart.about.has_crds);
         let with_values = task.values.map(|_| format!(",{}=registry", values::LABEL)).unwrap_or_default();
-        arguments.push(format!("--labels={}{with_values}", key.identity().mark()));
+        arguments.push(format!("--labels={}{with_values}", key.identity().label()));
         if installs && namespace::is_to_be_created(cluster, &key.namespace, task.bounds.deadline).await {
             // As Meshery does it: a chart often has a namespace of its own.
             arguments.push("--create-namespace".into());
@@ -151,11 +151,11 @@ impl Charts {
                     Put::Values => format!("{of} {was} upgraded to other values"),
                 };
                 // Helm installs definitions and never touches them again (case 99).
-                if !installs && chart.about.has_definitions {
+                if !installs && chart.about.has_crds {
                     note.push_str(", without the definitions in its crds, which stay as they are");
                 }
                 note.push_str(manner.caveat);
-                return Ok(Done { change, release: release.into(), note });
+                return Ok(ChartResult { change, release: release.into(), note });
             }
             Err(error) => error,
         };
@@ -171,7 +171,7 @@ impl Charts {
         };
         let mut failed = Failed { release: release.into(), ..failure.into() };
         // In a dry run the kinds that a chart installs do not exist, so objects of these kinds cannot be checked (D20).
-        if manner.work == Work::Look
+        if manner.work == ChartWorkMode::Look
             && matches!(&error, helm::Error::Refused(why) if why.contains("no matches for kind"))
         {
             failed.outcome = UnitOutcome::Indeterminate;
@@ -181,8 +181,8 @@ impl Charts {
     }
 
     /// Removes a release.
-    pub(super) async fn uninstall(&self, task: &Task<'_>, release: &Listed) -> Result<(), Failed> {
-        let Listed { name, namespace, .. } = release;
+    pub(super) async fn uninstall(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<(), Failed> {
+        let ListedRelease { name, namespace, .. } = release;
         let command = ("uninstall", Action::Uninstall);
         let Err(error) = self.helm(task, name, namespace, command, vec![name.clone()]).await else { return Ok(()) };
         let text = format!("release {name} in namespace {namespace} was not removed");
@@ -191,13 +191,17 @@ impl Charts {
 
     /// Lists the releases on the cluster. Credentials that cannot list all namespaces only show those in the chart's
     /// own.
-    pub(super) async fn releases(&self, task: &Task<'_>, whose: Whose) -> Result<Vec<Listed>, Failed> {
+    pub(super) async fn releases(
+        &self,
+        task: &ChartTask<'_>,
+        whose: ReleaseFilter,
+    ) -> Result<Vec<ListedRelease>, Failed> {
         let mut arguments = vec!["--output=json".into(), "--max=0".into()];
         match whose {
-            Whose::OfChart => arguments.push(format!("--selector={}", task.key.identity().mark())),
-            Whose::Ours => arguments.push(format!("--selector={}", identity::LABEL)),
-            Whose::WithValues => arguments.push(format!("--selector={}", values::LABEL)),
-            Whose::Anybodys => {}
+            ReleaseFilter::OfChart => arguments.push(format!("--selector={}", task.key.identity().label())),
+            ReleaseFilter::Ours => arguments.push(format!("--selector={}", identity::LABEL)),
+            ReleaseFilter::WithValues => arguments.push(format!("--selector={}", values::LABEL)),
+            ReleaseFilter::Anybodys => {}
         }
         let everywhere = [arguments.as_slice(), &["--all-namespaces".into()]].concat();
         let listed = match self.helm(task, "", &task.key.namespace, ("list", Action::List), everywhere).await {
@@ -210,18 +214,23 @@ impl Charts {
     }
 
     /// Reports whether Switchyard installed a release.
-    pub(super) async fn is_ours(&self, task: &Task<'_>, release: &Listed) -> Result<bool, Failed> {
-        self.is_among(task, Whose::Ours, release).await
+    pub(super) async fn is_ours(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<bool, Failed> {
+        self.is_among(task, ReleaseFilter::Ours, release).await
     }
 
     /// Reports whether a release passes a filter.
-    pub(super) async fn is_among(&self, task: &Task<'_>, whose: Whose, release: &Listed) -> Result<bool, Failed> {
+    pub(super) async fn is_among(
+        &self,
+        task: &ChartTask<'_>,
+        whose: ReleaseFilter,
+        release: &ListedRelease,
+    ) -> Result<bool, Failed> {
         let listed = self.releases(task, whose).await?;
         Ok(listed.iter().any(|listed| (&listed.name, &listed.namespace) == (&release.name, &release.namespace)))
     }
 
     /// Returns the values that helm recorded for the last revision of a release, without the chart's defaults.
-    pub(super) async fn recorded(&self, task: &Task<'_>, release: &Listed) -> Result<Value, Failed> {
+    pub(super) async fn recorded(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<Value, Failed> {
         let arguments = vec!["values".into(), release.name.clone(), "--output=json".into()];
         let output = self.helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments).await;
         let values: Option<Map<_, _>> = self.read(task, "the values of the release on cluster", output)?;
@@ -229,23 +238,28 @@ impl Charts {
     }
 
     /// Reports whether the plan has values, and a release has others.
-    pub(super) async fn has_other_values(&self, task: &Task<'_>, release: &Listed) -> Result<bool, Failed> {
+    pub(super) async fn has_other_values(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<bool, Failed> {
         let Some(values) = task.values else { return Ok(false) };
         Ok(!values.are(&self.recorded(task, release).await?))
     }
 
     /// Reports whether a release has values from a registry that no longer has any.
-    pub(super) async fn has_lost_its_values(&self, task: &Task<'_>, release: &Listed) -> Result<bool, Failed> {
+    pub(super) async fn has_lost_its_values(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+    ) -> Result<bool, Failed> {
         // After a failed upgrade, helm would use the values of an earlier revision again.
-        let has_none = release.is_deployed() && task.recorded.is_some_and(|recorded| Values::defaults().are(recorded));
+        let has_none =
+            release.is_deployed() && task.recorded.is_some_and(|recorded| ReleaseValues::defaults().are(recorded));
         if task.values.is_some() || has_none {
             return Ok(false);
         }
-        self.is_among(task, Whose::WithValues, release).await
+        self.is_among(task, ReleaseFilter::WithValues, release).await
     }
 
     /// Returns the manifest that helm recorded for a release.
-    pub(super) async fn manifest(&self, task: &Task<'_>, release: &Listed) -> Result<String, Failed> {
+    pub(super) async fn manifest(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<String, Failed> {
         let arguments = vec!["manifest".into(), release.name.clone()];
         let output = self.helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments).await;
         let what = format!("cannot read the manifest of {}", task.place(release));
@@ -253,7 +267,12 @@ impl Charts {
     }
 
     /// Returns the manifest that helm would record for a release after an upgrade.
-    pub(super) async fn rendering(&self, task: &Task<'_>, chart: &Fetched, release: &Listed) -> Result<String, Failed> {
+    pub(super) async fn rendering(
+        &self,
+        task: &ChartTask<'_>,
+        chart: &Fetched,
+        release: &ListedRelease,
+    ) -> Result<String, Failed> {
         let mut arguments = vec![release.name.clone(), chart.path.display().to_string()];
         arguments.extend(PINS.map(str::to_owned));
         arguments.extend(["--dry-run=server", "--hide-secret", "--output=json"].map(str::to_owned));
@@ -264,7 +283,11 @@ impl Charts {
     }
 
     /// Returns the last revisions of a release.
-    pub(super) async fn history(&self, task: &Task<'_>, release: &Listed) -> Result<Vec<Revision>, Failed> {
+    pub(super) async fn history(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+    ) -> Result<Vec<HelmRevision>, Failed> {
         let arguments = vec![release.name.clone(), "--max=256".into(), "--output=json".into()];
         let output = self.helm(task, &release.name, &release.namespace, ("history", Action::Other), arguments).await;
         self.read(task, "the history of the release on cluster", output)
@@ -272,7 +295,7 @@ impl Charts {
 
     fn read<T: for<'de> Deserialize<'de>>(
         &self,
-        task: &Task<'_>,
+        task: &ChartTask<'_>,
         what: &str,
         output: Result<String, helm::Error>,
     ) -> Result<T, Failed> {
@@ -285,7 +308,7 @@ impl Charts {
     /// Runs helm on the cluster. An install or upgrade gets the task's values.
     async fn helm(
         &self,
-        task: &Task<'_>,
+        task: &ChartTask<'_>,
         release: &str,
         namespace: &str,
         (command, action): (&'static str, Action),
@@ -294,29 +317,29 @@ impl Charts {
         let flags = self.helm.major(task.bounds).await?.flags(action);
         arguments.extend(flags.iter().map(|&flag| flag.to_owned()));
         let kubeconfig = "kubeconfig";
-        arguments.push(format!("--kubeconfig={}", Call::file(kubeconfig)));
+        arguments.push(format!("--kubeconfig={}", HelmCall::file(kubeconfig)));
         arguments.push(format!("--namespace={namespace}"));
         let chart = task.key.shown();
-        let about = helm::About { chart: &chart, release, namespace, cluster: &task.cluster.name };
+        let about = helm::HelmSpanFields { chart: &chart, release, namespace, cluster: &task.cluster.name };
         let mut files = vec![(kubeconfig, task.kubeconfig.to_owned())];
         if let (Action::Put { .. }, Some(values)) = (action, task.values) {
             let name = "values.json";
             files.push((name, values.text.to_owned()));
-            arguments.push(format!("--values={}", Call::file(name)));
+            arguments.push(format!("--values={}", HelmCall::file(name)));
             // Otherwise helm takes an empty map for a request to keep the release's values.
             arguments.extend((command == "upgrade").then(|| "--reset-values".to_owned()));
         }
         let waits = ["install", "upgrade", "uninstall"].contains(&command);
-        let call = Call { command, arguments, waits, files, memory: MEMORY, about };
+        let call = HelmCall { command, arguments, waits, files, memory: MEMORY, about };
         self.helm.call(&call, task.bounds).await
     }
 
-    fn failed(&self, task: &Task<'_>, reason: Reason, what: &str, error: &helm::Error) -> Failed {
+    fn failed(&self, task: &ChartTask<'_>, reason: Reason, what: &str, error: &helm::Error) -> Failed {
         classify::helm_failed(reason, what, error, &self.secrets(task)).into()
     }
 
     /// Returns the secrets to mask in helm's messages: those of the design, the kubeconfig, and the chart's URL and values.
-    pub(super) fn secrets(&self, task: &Task<'_>) -> Secrets {
+    pub(super) fn secrets(&self, task: &ChartTask<'_>) -> Secrets {
         let secrets = Secrets::around(b"", &self.secrets).and(Secrets::of_url(&task.key.url));
         secrets.and(Secrets::of_kubeconfig(task.kubeconfig)).and(self.secret_values(task))
     }
@@ -326,8 +349,8 @@ impl Charts {
 mod tests {
     use super::*;
 
-    fn listed(chart: &str) -> Listed {
-        Listed { name: "a".into(), namespace: "b".into(), status: "deployed".into(), chart: chart.into() }
+    fn listed(chart: &str) -> ListedRelease {
+        ListedRelease { name: "a".into(), namespace: "b".into(), status: "deployed".into(), chart: chart.into() }
     }
 
     #[test]

@@ -3,24 +3,24 @@
 use switchyard_proto::v1::Change;
 
 use super::{
-    Charts, Done, Failed, Task, Work,
-    release::{Listed, Whose},
+    ChartInstaller, ChartResult, ChartTask, ChartWorkMode, Failed,
+    release::{ListedRelease, ReleaseFilter},
 };
 use crate::policy::responses::failure::{Failure, Reason};
 
-impl Charts {
+impl ChartInstaller {
     /// Removes the release if the plan asks for that and no component of the design on this cluster needs it any more.
     /// Otherwise leaves it installed.
-    pub(super) async fn leave_or_remove(&self, task: &Task<'_>, others: &[&str]) -> Result<Done, Failed> {
+    pub(super) async fn leave_or_remove(&self, task: &ChartTask<'_>, others: &[&str]) -> Result<ChartResult, Failed> {
         let removes = self.plan.options.remove_dependencies;
         let left = |release: String, why: String| {
             let what = if release.is_empty() { "its release".to_owned() } else { format!("release {release}") };
-            Done { change: Change::Unchanged, note: format!("left installed: {what}{why}"), release }
+            ChartResult { change: Change::Unchanged, note: format!("left installed: {what}{why}"), release }
         };
         if removes && !others.is_empty() {
             return Ok(left(String::new(), format!(", which is still needed by {}", others.join(", "))));
         }
-        let ours = match self.releases(task, Whose::OfChart).await {
+        let ours = match self.releases(task, ReleaseFilter::OfChart).await {
             // Leaving it installed needs no helm.
             Err(_) if !removes => return Ok(left(String::new(), ", if there is one".into())),
             ours => self.of_this_design(task, ours?),
@@ -29,7 +29,7 @@ impl Charts {
         let names = names.join(", ");
         if ours.is_empty() {
             let note = "there is no release that Switchyard installed".into();
-            return Ok(Done { change: Change::Absent, release: names, note });
+            return Ok(ChartResult { change: Change::Absent, release: names, note });
         }
         if !removes {
             return Ok(left(names, "; set remove_dependencies to remove it".into()));
@@ -39,19 +39,19 @@ impl Charts {
             removed.map_err(|failed| Failed { release: release.name.clone(), ..failed })?;
         }
         let note = self.manner.removed.into();
-        Ok(Done { change: Change::Removed, release: names, note })
+        Ok(ChartResult { change: Change::Removed, release: names, note })
     }
 
     /// Returns the releases in the namespaces that the design's components want the chart in. There is one, unless the
     /// components use several namespaces, or somebody installed the chart under another name and with our mark.
-    fn of_this_design(&self, task: &Task<'_>, releases: Vec<Listed>) -> Vec<Listed> {
+    fn of_this_design(&self, task: &ChartTask<'_>, releases: Vec<ListedRelease>) -> Vec<ListedRelease> {
         let wanted = self.namespaces.get(&(task.key.cluster, task.key.identity()));
-        let is_wanted = |release: &Listed| wanted.is_some_and(|wanted| wanted.contains(&release.namespace));
+        let is_wanted = |release: &ListedRelease| wanted.is_some_and(|wanted| wanted.contains(&release.namespace));
         releases.into_iter().filter(is_wanted).collect()
     }
 
     /// Removes a release. In a dry run only checks whether that would be done.
-    async fn remove_release(&self, task: &Task<'_>, release: &Listed) -> Result<(), Failed> {
+    async fn remove_release(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<(), Failed> {
         let names = [&release.name, &task.key.identity().name];
         if names.iter().all(|name| release.version_of(name).is_none()) {
             let text = format!(
@@ -63,8 +63,8 @@ impl Charts {
         }
         self.may_be_removed(task, release).await?;
         match self.manner.work {
-            Work::Look => Ok(()),
-            Work::Change => self.uninstall(task, release).await,
+            ChartWorkMode::Look => Ok(()),
+            ChartWorkMode::Change => self.uninstall(task, release).await,
         }
     }
 }

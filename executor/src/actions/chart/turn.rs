@@ -15,13 +15,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument as _;
 use uuid::Uuid;
 
-use super::{Charts, Key};
+use super::{ChartInstaller, ChartKey};
 use crate::{
     kubernetes::{
         locks::Locking,
         objects::{
             Cluster,
-            lease::{self, Claim, Leave, RENEWAL, Taken},
+            lease::{self, HeldLease, LeaseClaim, RENEWAL, ReleaseReason},
         },
     },
     policy::responses::failure::{Failure, Reason},
@@ -31,15 +31,20 @@ use crate::{
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The right to work on a chart, until the value is dropped.
-pub(super) struct Turn {
+pub(super) struct ChartGuard {
     _here: OwnedMutexGuard<()>,
     /// Releases the Lease. None if no Lease was taken.
     _everywhere: Option<DropGuard>,
 }
 
-impl Charts {
+impl ChartInstaller {
     /// Waits until nothing else works on the chart on the cluster.
-    pub(super) async fn alone(&self, key: &Key, cluster: &Arc<Cluster>, deadline: Instant) -> Result<Turn, Failure> {
+    pub(super) async fn alone(
+        &self,
+        key: &ChartKey,
+        cluster: &Arc<Cluster>,
+        deadline: Instant,
+    ) -> Result<ChartGuard, Failure> {
         let given = deadline.saturating_duration_since(Instant::now());
         let busy = |who: &str| {
             let text = format!(
@@ -56,7 +61,7 @@ impl Charts {
             Some(locking) => lock(locking, &name, cluster, deadline).await.map_err(|()| busy("another executor"))?,
             None => None,
         };
-        Ok(Turn { _here: here, _everywhere: everywhere })
+        Ok(ChartGuard { _here: here, _everywhere: everywhere })
     }
 }
 
@@ -69,7 +74,7 @@ async fn lock(
     cluster: &Arc<Cluster>,
     deadline: Instant,
 ) -> Result<Option<DropGuard>, ()> {
-    let claim = Claim {
+    let claim = LeaseClaim {
         namespace: locking.namespace.clone(),
         name: format!("switchyard-chart-{}", &hex::encode(Sha256::digest(chart))[..16]),
         purpose: format!("one run at a time works on chart {chart}"),
@@ -104,7 +109,7 @@ async fn lock(
 }
 
 /// Renews the Lease until `end`, then releases it.
-async fn keep(claim: Claim, cluster: Arc<Cluster>, mut taken: Taken, end: CancellationToken) {
+async fn keep(claim: LeaseClaim, cluster: Arc<Cluster>, mut taken: HeldLease, end: CancellationToken) {
     while end.run_until_cancelled(sleep(RENEWAL)).await.is_some() {
         match claim.renew(&cluster, &taken, &mut lease::deadline()).await {
             Ok(renewed) => taken = renewed,
@@ -112,7 +117,7 @@ async fn keep(claim: Claim, cluster: Arc<Cluster>, mut taken: Taken, end: Cancel
             Err(error) => tracing::warn!(cluster = cluster.name, ?error, "cannot renew the Lease of a chart"),
         }
     }
-    if let Err(error) = claim.release(&cluster, Some(taken), Leave::AllGone, &mut lease::deadline()).await {
+    if let Err(error) = claim.release(&cluster, Some(taken), ReleaseReason::AllGone, &mut lease::deadline()).await {
         tracing::warn!(cluster = cluster.name, ?error, "cannot release the Lease of a chart; it expires by itself");
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{Charts, Key, Task};
+use super::{ChartInstaller, ChartKey, ChartTask};
 use crate::{
     mask::Secrets,
     plan::target::StepIx,
@@ -14,13 +14,13 @@ use crate::{
 pub(super) const LABEL: &str = "switchyard.values";
 
 /// Values that a release should have. They may be secret, so there is no `Debug`.
-pub(super) struct Values<'a> {
+pub(super) struct ReleaseValues<'a> {
     /// As the plan has them, escaped so that helm's YAML reader reads the same.
     pub(super) text: &'a str,
     parsed: Value,
 }
 
-impl Values<'_> {
+impl ReleaseValues<'_> {
     /// Returns values that leave all of the chart's defaults in place.
     pub(super) fn defaults() -> Self {
         Self { text: "{}", parsed: Value::Object(Map::new()) }
@@ -32,16 +32,16 @@ impl Values<'_> {
     }
 }
 
-impl Charts {
+impl ChartInstaller {
     /// Returns the values that the plan has for a release, or none if it has none. A release has one set of values, so all
     /// components that share it must agree.
-    pub(super) fn wanted(&self, key: &Key) -> Result<Option<Values<'_>>, Failure> {
+    pub(super) fn wanted(&self, key: &ChartKey) -> Result<Option<ReleaseValues<'_>>, Failure> {
         let name = |step: StepIx| &self.plan.steps[step].component.name;
-        let mut first: Option<(StepIx, Values<'_>)> = None;
+        let mut first: Option<(StepIx, ReleaseValues<'_>)> = None;
         for (step, text) in self.given(key) {
             let values = match serde_json::from_str(text) {
-                _ if text.is_empty() => Values { text, ..Values::defaults() },
-                Ok(parsed @ Value::Object(_)) => Values { text, parsed },
+                _ if text.is_empty() => ReleaseValues { text, ..ReleaseValues::defaults() },
+                Ok(parsed @ Value::Object(_)) => ReleaseValues { text, parsed },
                 _ => {
                     let text = format!("chart {} is refused: its values are not a JSON object", key.shown());
                     return Err(Failure::new(Reason::ChartRefused, text));
@@ -67,7 +67,7 @@ impl Charts {
     }
 
     /// Returns each distinct text of values that the plan has for a release, with the first step that has it.
-    fn given(&self, key: &Key) -> impl Iterator<Item = (StepIx, &str)> {
+    fn given(&self, key: &ChartKey) -> impl Iterator<Item = (StepIx, &str)> {
         let steps = self.values.get(&(key.cluster, key.identity(), key.namespace.clone()));
         steps
             .into_iter()
@@ -77,7 +77,7 @@ impl Charts {
 
     /// Returns the values of the plan and of the release, to mask them. All of them are masked: the names of a chart's values
     /// do not tell which are secret.
-    pub(super) fn secret_values(&self, task: &Task<'_>) -> Secrets {
+    pub(super) fn secret_values(&self, task: &ChartTask<'_>) -> Secrets {
         let given: Vec<Value> = self.given(task.key).filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
         Secrets::of_everything(given.iter().chain(task.recorded))
     }

@@ -3,37 +3,37 @@
 
 use serde_json::Value;
 
-use super::{unit::Unit, writer};
+use super::{unit::DeployUnit, writer};
 use crate::{
     actions::{
         apply::{conflict::ADOPTED, hold::PAUSE_UNSEEN, other_managers},
         manifests::is_labelled,
-        task::Task,
+        task::ObjectTask,
     },
     kubernetes::objects::{
         Change,
-        apply::{self, Applied},
+        apply::{self, AppliedObject},
     },
     policy::{
-        fields::{self, others::Fate},
+        fields::{self, others::ForeignFieldOutcome},
         ownership::{Owner, managers, tracking::Tracking},
         proof::TRACKING,
         responses::classify::Verdict,
     },
 };
 
-pub(super) fn is_needed(applied: &Applied) -> bool {
+pub(super) fn is_needed(applied: &AppliedObject) -> bool {
     applied.change == Change::Configured || applied.has_other_designs || applied.has_other_managers
 }
 
 /// Completes an apply. If that fails, the `unit` remembers the change for its next attempt.
 pub(super) async fn apply(
-    task: &Task<'_>,
-    unit: &Unit,
-    mut applied: Applied,
+    task: &ObjectTask<'_>,
+    unit: &DeployUnit,
+    mut applied: AppliedObject,
     has_conflicted: bool,
     warnings: &mut Vec<String>,
-) -> Result<Applied, Verdict> {
+) -> Result<AppliedObject, Verdict> {
     // A value that was taken from others may have changed since the list, and back.
     if applied.change == Change::Configured && !has_conflicted && has_changed_only_annotations(task, &applied).await {
         applied.change = Change::Unchanged;
@@ -44,7 +44,7 @@ pub(super) async fn apply(
     let completed = async {
         let applied = complete_records(task, applied, warnings).await?;
         let applied = settle_with_others(task, applied, warnings).await?;
-        Ok(Applied { only_records: only_records || applied.only_records, ..applied })
+        Ok(AppliedObject { only_records: only_records || applied.only_records, ..applied })
     };
     let result = completed.await;
     if result.is_err() && change != Change::Unchanged {
@@ -54,7 +54,7 @@ pub(super) async fn apply(
 }
 
 /// Reports whether a write has changed nothing but the design's annotations, as far as the object was seen before it.
-async fn has_changed_only_annotations(task: &Task<'_>, applied: &Applied) -> bool {
+async fn has_changed_only_annotations(task: &ObjectTask<'_>, applied: &AppliedObject) -> bool {
     let Some((content_before, applied_before)) = task.signs.and_then(|signs| signs.content) else { return false };
     let Ok(after) = serde_json::from_slice(&applied.body) else { return false };
     let content = fields::content(&after);
@@ -65,24 +65,25 @@ async fn has_changed_only_annotations(task: &Task<'_>, applied: &Applied) -> boo
         return false;
     }
     // Somebody else may have written the object since it was seen.
-    let before = apply::whole_before(task.cluster, &task.patch(false).await, applied, task.order.answer_deadline).await;
+    let before =
+        apply::whole_before(task.cluster, &task.patch(false).await, applied, task.order.response_deadline).await;
     before.is_some_and(|before| fields::content(&before) == content)
 }
 
 /// Completes the tracking annotation and the field managers of the design.
 async fn complete_records(
-    task: &Task<'_>,
-    mut applied: Applied,
+    task: &ObjectTask<'_>,
+    mut applied: AppliedObject,
     warnings: &mut Vec<String>,
-) -> Result<Applied, Verdict> {
-    let Task { cx, cluster, order, subject, resource, .. } = task;
+) -> Result<AppliedObject, Verdict> {
+    let ObjectTask { cx, cluster, order, subject, resource, .. } = task;
     let mut patch = task.patch(false).await;
     // If the tracking annotation was not known, the write may have overwritten the other default namespaces in it. The state right
     // before the write shows them, and API servers keep it for some minutes.
     let is_known = task.seen.is_some() || task.tracking.is_some() || task.is_protected();
     if applied.change == Change::Configured
         && !is_known
-        && let Some(before) = apply::before(cluster, subject, resource, &applied, order.answer_deadline).await
+        && let Some(before) = apply::before(cluster, subject, resource, &applied, order.response_deadline).await
         && is_labelled(task.object)
     {
         if cx.state.instance.owner_of_planned(&before) == Owner::Nobody {
@@ -94,7 +95,7 @@ async fn complete_records(
         {
             manifest["metadata"]["annotations"][TRACKING] = wanted.to_string().into();
             patch.manifest = manifest.to_string().into();
-            applied = Applied { change: Change::Configured, ..writer::send(task, &patch).await.result? };
+            applied = AppliedObject { change: Change::Configured, ..writer::send(task, &patch).await.result? };
         }
     }
     if !applied.has_other_designs {
@@ -106,15 +107,15 @@ async fn complete_records(
         return Ok(applied);
     }
     task.records().migrate(object, &cx.manager).await?;
-    Ok(Applied { change: Change::Configured, ..writer::send(task, &patch).await.result? })
+    Ok(AppliedObject { change: Change::Configured, ..writer::send(task, &patch).await.result? })
 }
 
 /// Takes over the other field managers that the run names, and warns about the fields of the rest.
 async fn settle_with_others(
-    task: &Task<'_>,
-    mut applied: Applied,
+    task: &ObjectTask<'_>,
+    mut applied: AppliedObject,
     warnings: &mut Vec<String>,
-) -> Result<Applied, Verdict> {
+) -> Result<AppliedObject, Verdict> {
     if !applied.has_other_managers {
         return Ok(applied);
     }
@@ -126,14 +127,14 @@ async fn settle_with_others(
         let again = writer::take_over(task, &patch, object.clone()).await.result?;
         let after = serde_json::from_slice(&again.body).unwrap_or_default();
         go.retain(|field| field.has_changed(&object, &after));
-        warnings.extend(other_managers::warnings(task, &object, &go, Fate::Removed));
+        warnings.extend(other_managers::warnings(task, &object, &go, ForeignFieldOutcome::Removed));
         // A default that the design does not have may get another value, too.
         let has_changed = !go.is_empty() || object["spec"] != after["spec"] && again.change == Change::Configured;
         let change =
             if applied.change == Change::Unchanged && has_changed { Change::Configured } else { applied.change };
-        applied = Applied { change, only_records: true, ..again };
+        applied = AppliedObject { change, only_records: true, ..again };
     }
-    warnings.extend(other_managers::warnings(task, &object, &stay, Fate::Stay));
+    warnings.extend(other_managers::warnings(task, &object, &stay, ForeignFieldOutcome::Stay));
     warnings.extend(is_paused.then(|| PAUSE_UNSEEN.to_owned()));
     Ok(applied)
 }

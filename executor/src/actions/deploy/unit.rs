@@ -8,7 +8,7 @@ use std::sync::{
 use crate::{
     kubernetes::objects::{
         Change,
-        apply::{Applied, Outcome},
+        apply::{AppliedObject, PatchOutcome},
     },
     policy::responses::classify::Verdict,
 };
@@ -18,13 +18,13 @@ const DELETED: &str = "the former object was deleted in order to recreate it; de
 
 /// One step on one cluster.
 #[derive(Default)]
-pub(super) struct Unit {
+pub(super) struct DeployUnit {
     is_touched: AtomicBool,
-    earlier: Mutex<Option<ResumeState>>,
+    earlier: Mutex<Option<EarlierWrite>>,
 }
 
 /// A write before the last one.
-enum ResumeState {
+enum EarlierWrite {
     Changed(Change),
     /// A DELETE was sent for the object with this uid, to recreate it.
     Deleted {
@@ -33,7 +33,7 @@ enum ResumeState {
     },
 }
 
-impl Unit {
+impl DeployUnit {
     /// Records whether the step may have changed something in the cluster.
     pub(super) fn touch(&self, is_touched: bool) {
         self.is_touched.store(is_touched, Ordering::Relaxed);
@@ -45,35 +45,35 @@ impl Unit {
 
     /// Records a change by an attempt that then failed. The first one counts.
     pub(super) fn changed(&self, change: Change) {
-        self.earlier().get_or_insert(ResumeState::Changed(change));
+        self.earlier().get_or_insert(EarlierWrite::Changed(change));
     }
 
     pub(super) fn deleted(&self, uid: String, is_gone: bool) {
-        *self.earlier() = Some(ResumeState::Deleted { uid, is_gone });
+        *self.earlier() = Some(EarlierWrite::Deleted { uid, is_gone });
     }
 
     /// Returns what the step is known to have changed before its last write.
     pub(super) fn change(&self) -> Option<Change> {
         match self.earlier().as_ref()? {
-            ResumeState::Changed(change) => Some(*change),
-            ResumeState::Deleted { is_gone, .. } => is_gone.then_some(Change::Removed),
+            EarlierWrite::Changed(change) => Some(*change),
+            EarlierWrite::Deleted { is_gone, .. } => is_gone.then_some(Change::Removed),
         }
     }
 
     pub(super) fn has_deleted(&self) -> bool {
-        matches!(*self.earlier(), Some(ResumeState::Deleted { .. }))
+        matches!(*self.earlier(), Some(EarlierWrite::Deleted { .. }))
     }
 
     /// Corrects a result by what the step has done before, and reports whether the object was recreated.
-    pub(super) fn include_earlier(&self, Outcome { result, warnings }: &mut Outcome<Applied>) -> bool {
+    pub(super) fn include_earlier(&self, PatchOutcome { result, warnings }: &mut PatchOutcome<AppliedObject>) -> bool {
         match (&*self.earlier(), result) {
-            (Some(ResumeState::Changed(change)), Ok(applied)) => applied.change = *change,
-            (Some(ResumeState::Deleted { uid, .. }), Ok(applied)) if applied.uid != *uid => {
+            (Some(EarlierWrite::Changed(change)), Ok(applied)) => applied.change = *change,
+            (Some(EarlierWrite::Deleted { uid, .. }), Ok(applied)) if applied.uid != *uid => {
                 applied.change = Change::Configured;
                 warnings.push(RECREATED.into());
                 return true;
             }
-            (Some(ResumeState::Deleted { is_gone: true, .. }), Err(Verdict::Refused(_))) => {
+            (Some(EarlierWrite::Deleted { is_gone: true, .. }), Err(Verdict::Refused(_))) => {
                 warnings.push(DELETED.into())
             }
             _ => {}
@@ -81,7 +81,7 @@ impl Unit {
         false
     }
 
-    fn earlier(&self) -> MutexGuard<'_, Option<ResumeState>> {
+    fn earlier(&self) -> MutexGuard<'_, Option<EarlierWrite>> {
         self.earlier.lock().expect("nothing panics while it holds the lock")
     }
 }

@@ -7,23 +7,23 @@
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 
-use super::{request, schema::Schemas};
+use super::{request, schema::CrdSchemas};
 use crate::{
     actions::{
-        Attempt, Done, Observed,
+        AttemptResult, Observed, UnitSuccess,
         apply::{
-            Sent, Stop, Writer, apply,
-            conflict::{self, ADOPTED, Shared},
+            ApplyOutcome, ApplyWriter, NoRemedyReason, apply,
+            conflict::{self, ADOPTED, SharedObject},
             failed, foreign,
-            hold::{self, Left},
+            hold::{self, UntouchedObject},
         },
         diff,
-        inventory::Seen,
-        task::{Task, done, unchanged},
+        inventory::InventoryObject,
+        task::{ObjectTask, done, unchanged},
     },
     kubernetes::objects::{
         Change,
-        apply::{Applied, Marks, Outcome, Patch, Rehearsed, rehearse},
+        apply::{AppliedObject, DryRunApplied, OwnershipDiff, Patch, PatchOutcome, dry_run},
     },
     policy::responses::{
         classify::{Subject, Verdict},
@@ -45,47 +45,59 @@ struct NoWrites {
     recreates: bool,
 }
 
-impl Writer for NoWrites {
-    type Applied = Rehearsed;
+impl ApplyWriter for NoWrites {
+    type Applied = DryRunApplied;
 
-    async fn send(&mut self, task: &Task<'_>, force: bool) -> Outcome<Rehearsed> {
+    async fn send(&mut self, task: &ObjectTask<'_>, force: bool) -> PatchOutcome<DryRunApplied> {
         self.sent += 1;
-        request::send(task, force, task.seen.and_then(Seen::object)).await
+        request::send(task, force, task.seen.and_then(InventoryObject::object)).await
     }
 
     /// The dry run was already sent as if the object had been migrated.
-    async fn migrate(&mut self, _: &Task<'_>, _: &Verdict) -> Result<bool, Verdict> {
+    async fn migrate(&mut self, _: &ObjectTask<'_>, _: &Verdict) -> Result<bool, Verdict> {
         Ok(false)
     }
 
-    async fn share(&mut self, _: &Task<'_>, Shared { applied, .. }: Shared) -> Result<Rehearsed, Verdict> {
-        Ok(Rehearsed { applied, ..Rehearsed::default() })
+    async fn share(
+        &mut self,
+        _: &ObjectTask<'_>,
+        SharedObject { applied, .. }: SharedObject,
+    ) -> Result<DryRunApplied, Verdict> {
+        Ok(DryRunApplied { applied, ..DryRunApplied::default() })
     }
 
     /// This takes several writes, so no single dry run shows it, and the object is compared field by field.
-    async fn clear(&mut self, task: &Task<'_>, _: bool, live: Value) -> Outcome<Rehearsed> {
-        Outcome { result: Ok(by_field(task, live)), warnings: Vec::new() }
+    async fn clear(&mut self, task: &ObjectTask<'_>, _: bool, live: Value) -> PatchOutcome<DryRunApplied> {
+        PatchOutcome { result: Ok(by_field(task, live)), warnings: Vec::new() }
     }
 
-    async fn empty(&mut self, task: &Task<'_>, force: bool, live: Value, _: Vec<Value>) -> Outcome<Rehearsed> {
+    async fn empty(
+        &mut self,
+        task: &ObjectTask<'_>,
+        force: bool,
+        live: Value,
+        _: Vec<Value>,
+    ) -> PatchOutcome<DryRunApplied> {
         self.clear(task, force, live).await
     }
 
-    async fn recreate(&mut self, task: &Task<'_>, live: Value) -> Outcome<Rehearsed> {
+    async fn recreate(&mut self, task: &ObjectTask<'_>, live: Value) -> PatchOutcome<DryRunApplied> {
         self.recreates = true;
-        Outcome { warnings: vec![WOULD_RECREATE.into()], ..self.clear(task, false, live).await }
+        PatchOutcome { warnings: vec![WOULD_RECREATE.into()], ..self.clear(task, false, live).await }
     }
 }
 
-fn by_field(task: &Task<'_>, live: Value) -> Rehearsed {
-    let applied = Applied { change: Change::Configured, ..unchanged(Metadata::of(&live)) };
+fn by_field(task: &ObjectTask<'_>, live: Value) -> DryRunApplied {
+    let applied = AppliedObject { change: Change::Configured, ..unchanged(Metadata::of(&live)) };
     let (diff, diff_left_out) = diff::by_field(task, &live);
-    Rehearsed { applied, diff, diff_left_out, before: Some(live), ..Rehearsed::default() }
+    DryRunApplied { applied, diff, diff_left_out, before: Some(live), ..DryRunApplied::default() }
 }
 
 /// Finds out what deploying the object would do.
-pub(super) async fn deploy(mut task: Task<'_>, schemas: &Schemas) -> Result<Attempt, Verdict> {
-    if let Some(left) = hold::look(&mut task).await?.map(|left| *left).or_else(|| task.proven().map(Left::listed)) {
+pub(super) async fn deploy(mut task: ObjectTask<'_>, schemas: &CrdSchemas) -> Result<AttemptResult, Verdict> {
+    if let Some(left) =
+        hold::look(&mut task).await?.map(|left| *left).or_else(|| task.proven().map(UntouchedObject::listed))
+    {
         return Ok(left.into_attempt(&task));
     }
     if let Some(left) = Box::pin(foreign::look(&task)).await? {
@@ -95,11 +107,12 @@ pub(super) async fn deploy(mut task: Task<'_>, schemas: &Schemas) -> Result<Atte
     let task = &task;
     let mut writes = NoWrites::default();
     conflict::refuse_unlabelled(task).await?;
-    let Sent { outcome: Outcome { result, mut warnings }, shared_with, .. } = match apply(task, &mut writes).await {
-        Ok(sent) => sent,
-        Err(Stop::Paused(left)) => return Ok(left.into_attempt(task)),
-        Err(Stop::NotMigrated(verdict)) => return Err(*verdict),
-    };
+    let ApplyOutcome { outcome: PatchOutcome { result, mut warnings }, shared_with, .. } =
+        match apply(task, &mut writes).await {
+            Ok(sent) => sent,
+            Err(NoRemedyReason::Paused(left)) => return Ok(left.into_attempt(task)),
+            Err(NoRemedyReason::NotMigrated(verdict)) => return Err(*verdict),
+        };
     if result.as_ref().is_ok_and(|result| result.adopts) && !task.is_protected() {
         warnings.push(ADOPTED.into());
     }
@@ -116,8 +129,11 @@ pub(super) async fn deploy(mut task: Task<'_>, schemas: &Schemas) -> Result<Atte
         {
             warnings.push(checked?);
             let namespace = task.subject.namespace.to_owned();
-            let applied = Applied { change: Change::Created, namespace, ..Applied::default() };
-            Ok(task.read().await?.map_or(Rehearsed { applied, ..Rehearsed::default() }, |live| by_field(task, live)))
+            let applied = AppliedObject { change: Change::Created, namespace, ..AppliedObject::default() };
+            Ok(task
+                .read()
+                .await?
+                .map_or(DryRunApplied { applied, ..DryRunApplied::default() }, |live| by_field(task, live)))
         }
         result => result,
     };
@@ -125,17 +141,17 @@ pub(super) async fn deploy(mut task: Task<'_>, schemas: &Schemas) -> Result<Atte
         Ok(result) if shared_with.is_none() => task.cx.token(task.object, result.before.as_ref()),
         Ok(_) | Err(_) => String::new(),
     };
-    let result = result.map(|Rehearsed { applied, diff, diff_left_out, after, .. }| {
+    let result = result.map(|DryRunApplied { applied, diff, diff_left_out, after, .. }| {
         let altered = after.map(|after| diff::altered(task, &after, &mut warnings)).unwrap_or_default();
         let done = done(&task.subject, applied, Evidence::Read);
-        Done { shared_with, recreated: writes.recreates, altered, diff, diff_left_out, ..done }
+        UnitSuccess { shared_with, recreated: writes.recreates, altered, diff, diff_left_out, ..done }
     });
     let observed = Some(Box::new(Observed { token, ..Observed::default() }));
-    Ok(Attempt { observed, ..Attempt::new(result, writes.sent, warnings) })
+    Ok(AttemptResult { observed, ..AttemptResult::new(result, writes.sent, warnings) })
 }
 
 /// Reports whether the run itself, or a deployment before it, would create the object's namespace.
-fn creates_namespace(task: &Task<'_>) -> bool {
+fn creates_namespace(task: &ObjectTask<'_>) -> bool {
     task.object.namespace_by.is_some()
         || task.cx.plan.sources.provide_namespace(task.at, task.subject.namespace)
         || (task.options().create_namespaces && !task.is_of_an_adapter())
@@ -143,13 +159,13 @@ fn creates_namespace(task: &Task<'_>) -> bool {
 
 /// Tries an object in a namespace that exists, because its own one is missing. An error in the object itself is an
 /// error everywhere. Any other obstacle there proves nothing, and the result is `None`.
-async fn try_elsewhere(task: &Task<'_>) -> Option<Outcome<Rehearsed>> {
+async fn try_elsewhere(task: &ObjectTask<'_>) -> Option<PatchOutcome<DryRunApplied>> {
     let mut manifest: Value = serde_json::from_slice(&task.manifest().await).ok()?;
     manifest.get_mut("metadata")?.as_object_mut()?.insert("namespace".into(), TRIED_IN.into());
     let subject = Subject { namespace: TRIED_IN, ..task.subject.clone() };
     let patch = Patch { subject, manifest: manifest.to_string().into(), ..task.patch(false).await };
-    let Outcome { result, mut warnings } =
-        rehearse(task.cluster, &patch, Marks::Count, None, task.order.answer_deadline).await;
+    let PatchOutcome { result, mut warnings } =
+        dry_run(task.cluster, &patch, OwnershipDiff::Count, None, task.order.response_deadline).await;
     let namespace = task.subject.namespace;
     let result = match result {
         // Another object with this name there would prove nothing about this one.
@@ -169,5 +185,5 @@ async fn try_elsewhere(task: &Task<'_>) -> Option<Outcome<Rehearsed>> {
         }
         Ok(_) | Err(_) => return None,
     };
-    Some(Outcome { result, warnings })
+    Some(PatchOutcome { result, warnings })
 }

@@ -17,14 +17,14 @@ use tokio::{
 
 use crate::{
     actions::{
-        Attempt, Order,
+        AttemptRequest, AttemptResult,
         context::Context,
-        task::{Task, done, namespace_of},
+        task::{ObjectTask, done, namespace_of},
     },
     kubernetes::objects::{
         Change, Cluster,
-        apply::Applied,
-        object::{self, Found},
+        apply::AppliedObject,
+        object::{self, ReadResult},
     },
     plan::{
         self, Work,
@@ -34,7 +34,7 @@ use crate::{
         diff::schema::{Schema, Unusable},
         responses::{
             classify::{self, Subject, Verdict},
-            failure::{Cause, Failure, Reason, first_causes},
+            failure::{Failure, FailureCause, Reason, first_causes},
         },
     },
 };
@@ -42,16 +42,16 @@ use crate::{
 /// Number of findings that the message itself names.
 const NAMED: usize = 3;
 
-type Read = Result<Arc<Schema>, Unusable>;
-type Once = Arc<OnceCell<Read>>;
+type SchemaResult = Result<Arc<Schema>, Unusable>;
+type SchemaCell = Arc<OnceCell<SchemaResult>>;
 
 const NOT_CHECKED: &str = "its validation rules (x-kubernetes-validations) and admission were not checked";
 
 /// The schemas of the plan's CRDs.
 #[derive(Default)]
-pub(in crate::actions) struct Schemas {
+pub(in crate::actions) struct CrdSchemas {
     /// By CRD and version. Each is read once.
-    read: Mutex<BTreeMap<(CrdId, String), Once>>,
+    read: Mutex<BTreeMap<(CrdId, String), SchemaCell>>,
     changed: Mutex<HashSet<(StepIx, ClusterIx)>>,
 }
 
@@ -70,7 +70,7 @@ enum CrdId {
 }
 
 impl<'a> Crd<'a> {
-    fn of(cx: &'a Context, object: &plan::Direct, at: ClusterIx) -> Option<Self> {
+    fn of(cx: &'a Context, object: &plan::DirectObject, at: ClusterIx) -> Option<Self> {
         if let Some(by) = object.kind_by {
             let step = &cx.plan.steps[by];
             let crd = step.work_on(at).and_then(Work::object_or_hook)?;
@@ -84,21 +84,21 @@ impl<'a> Crd<'a> {
     }
 }
 
-impl Schemas {
+impl CrdSchemas {
     /// Notes that a step would change its object on a cluster.
     pub(in crate::actions) fn note_change(&self, unit: (StepIx, ClusterIx)) {
         self.changed.lock().expect("nothing panics while it holds the lock").insert(unit);
     }
 
     /// Checks an object against the CRD in the design if the run would change that CRD, or against a provided one. Returns a note if the object matches.
-    pub(super) async fn check_if_redefined(&self, task: &Task<'_>) -> Option<Result<String, Verdict>> {
+    pub(super) async fn check_if_redefined(&self, task: &ObjectTask<'_>) -> Option<Result<String, Verdict>> {
         let crd = Crd::of(task.cx, task.object, task.at)?;
         if let CrdId::OfStep { step, .. } = crd.id
             && !self.changed.lock().expect("nothing panics while it holds the lock").contains(&(step, task.at))
         {
             return None;
         }
-        let deadline = task.order.answer_deadline;
+        let deadline = task.order.response_deadline;
         let version = task.subject.api_version.rsplit('/').next()?;
         let schema = timeout_at(deadline, self.schema(&crd, version)).await.ok()?.ok()?;
         let causes = judge(schema, task.object, deadline).await?;
@@ -114,11 +114,11 @@ impl Schemas {
         &self,
         cx: &Context,
         missing: Verdict,
-        (object, at): (&plan::Direct, ClusterIx),
-        order: &Order,
-    ) -> Attempt {
+        (object, at): (&plan::DirectObject, ClusterIx),
+        order: &AttemptRequest,
+    ) -> AttemptResult {
         let (Some(crd), false) = (Crd::of(cx, object, at), cx.is_of_an_adapter(order)) else {
-            return Attempt::ended(missing);
+            return AttemptResult::ended(missing);
         };
         let cluster = cx.cluster(at);
         let subject = cx.subject(object, cluster);
@@ -126,37 +126,42 @@ impl Schemas {
         let owner = &crd.owner;
         let version = subject.api_version.rsplit('/').next().unwrap_or_default();
         let reading = self.schema(&crd, version);
-        let schema = match timeout_at(order.answer_deadline, reading).await {
+        let schema = match timeout_at(order.response_deadline, reading).await {
             Ok(Ok(schema)) => schema,
             Ok(Err(Unusable::NotServed)) => {
                 let text = format!("{owner} defines kind {}, but not in version {version}", subject.kind);
-                return Attempt::ended(Verdict::Refused(Failure { message: text, ..failure.clone() }));
+                return AttemptResult::ended(Verdict::Refused(Failure { message: text, ..failure.clone() }));
             }
             Ok(Err(Unusable::Unreadable)) => {
                 let text = format!("{}; the schema of its definition cannot be read", failure.message);
-                return Attempt::ended(missing.with_message(text));
+                return AttemptResult::ended(missing.with_message(text));
             }
-            Err(_) => return Attempt::ended(missing),
+            Err(_) => return AttemptResult::ended(missing),
         };
         let subject = Subject { namespace: if schema.is_namespaced() { subject.namespace } else { "" }, ..subject };
         if let Some(verdict) = without_namespace(cx, cluster, &subject, object, order).await {
-            return Attempt::ended(verdict);
+            return AttemptResult::ended(verdict);
         }
-        let Some(causes) = judge(schema, object, order.answer_deadline).await else { return Attempt::ended(missing) };
+        let Some(causes) = judge(schema, object, order.response_deadline).await else {
+            return AttemptResult::ended(missing);
+        };
         if !causes.is_empty() {
-            return Attempt::ended(does_not_match(&subject, owner, causes));
+            return AttemptResult::ended(does_not_match(&subject, owner, causes));
         }
-        let applied =
-            Applied { change: Change::Created, namespace: subject.namespace.to_owned(), ..Applied::default() };
+        let applied = AppliedObject {
+            change: Change::Created,
+            namespace: subject.namespace.to_owned(),
+            ..AppliedObject::default()
+        };
         let note = format!(
             "as checked against the schema of {owner}, because kind {} does not exist before the run; \
              {NOT_CHECKED}",
             subject.kind
         );
-        Attempt { warnings: vec![note], ..Attempt::done(done(&subject, applied, Evidence::Written), 0) }
+        AttemptResult { warnings: vec![note], ..AttemptResult::done(done(&subject, applied, Evidence::Written), 0) }
     }
 
-    async fn schema(&self, crd: &Crd<'_>, version: &str) -> Read {
+    async fn schema(&self, crd: &Crd<'_>, version: &str) -> SchemaResult {
         let cell = {
             let mut schemas = self.read.lock().expect("nothing panics while it holds the lock");
             schemas.entry((crd.id.clone(), version.to_owned())).or_default().clone()
@@ -173,10 +178,10 @@ impl Schemas {
 }
 
 /// Returns what is wrong with an object; `None` if that takes too long.
-async fn judge(schema: Arc<Schema>, object: &plan::Direct, deadline: Instant) -> Option<Vec<Cause>> {
+async fn judge(schema: Arc<Schema>, object: &plan::DirectObject, deadline: Instant) -> Option<Vec<FailureCause>> {
     let manifest = object.manifest.clone();
     let judged = tokio::task::spawn_blocking(move || {
-        serde_json::from_slice::<Value>(&manifest).map(|it| schema.judge(&it)).unwrap_or_default()
+        serde_json::from_slice::<Value>(&manifest).map(|object| schema.judge(&object)).unwrap_or_default()
     });
     timeout_at(deadline, judged).await.ok()?.ok()
 }
@@ -187,17 +192,17 @@ async fn without_namespace(
     cx: &Context,
     cluster: &Cluster,
     subject: &Subject<'_>,
-    object: &plan::Direct,
-    order: &Order,
+    object: &plan::DirectObject,
+    order: &AttemptRequest,
 ) -> Option<Verdict> {
     if subject.namespace.is_empty() {
         return None;
     }
     if object.namespace_by.is_none() {
         let (namespace, resource) = namespace_of(subject);
-        let deadline = order.answer_deadline;
+        let deadline = order.response_deadline;
         let found = object::read::<object::Bare>(cluster, &namespace, &resource, object::METADATA_ONLY, deadline).await;
-        if !matches!(found, Ok(Found::NotThere)) {
+        if !matches!(found, Ok(ReadResult::NotThere)) {
             return None;
         }
     }
@@ -209,8 +214,8 @@ async fn without_namespace(
 }
 
 /// Returns the verdict on an object that does not match the schema of its kind.
-fn does_not_match(subject: &Subject<'_>, owner: &str, causes: Vec<Cause>) -> Verdict {
-    let named = causes.iter().take(NAMED).map(|Cause { field, message, .. }| match field.as_str() {
+fn does_not_match(subject: &Subject<'_>, owner: &str, causes: Vec<FailureCause>) -> Verdict {
+    let named = causes.iter().take(NAMED).map(|FailureCause { field, message, .. }| match field.as_str() {
         "" => message.clone(),
         field => format!("{field}: {message}"),
     });

@@ -7,19 +7,19 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::HookRunner;
 use crate::{
-    actions::hook_state::Stored,
+    actions::hook_state::StoredHookRecord,
     kubernetes::{
         client::discovery::Resource,
-        locks::Past,
+        locks::DesignHistory,
         objects::{
             apply::{self, Patch},
-            look::Place,
-            object::{self, Bare, Found, METADATA_ONLY},
+            look::ObjectLocation,
+            object::{self, Bare, METADATA_ONLY, ReadResult},
         },
     },
     policy::{
         deletion::hook::RECORD_OF,
-        hooks::Record,
+        hooks::HookRecord,
         responses::{
             classify::{Subject, Verdict},
             failure::{Failure, Reason},
@@ -38,8 +38,8 @@ impl<'a> HookRunner<'a> {
     /// Returns the namespace of the record. Only a full deployment knows where its objects are, so others follow the Lease.
     pub(super) fn home(self) -> &'a str {
         let planned = || self.state.home.get_or_init(|| self.plan.home_of_hooks(self.at).map(String::from)).as_deref();
-        let home = match self.direct.inventory.past(self.at) {
-            Some(Past::Kinds(inventory)) if !self.plan.records_hooks(self.at) => {
+        let home = match self.direct.inventory.design_history(self.at) {
+            Some(DesignHistory::Kinds(inventory)) if !self.plan.records_hooks(self.at) => {
                 inventory.hooks.as_deref().or_else(planned)
             }
             _ => planned(),
@@ -51,16 +51,16 @@ impl<'a> HookRunner<'a> {
         format!("switchyard-hooks-{}", hex::encode(&Sha256::digest(&self.plan.design.id)[..8]))
     }
 
-    fn place<'n>(self, name: &'n str) -> Place<'n>
+    fn place<'n>(self, name: &'n str) -> ObjectLocation<'n>
     where
         'a: 'n,
     {
         let resource = Resource { plural: "secrets".into(), namespaced: true, has_status: false };
-        Place { subject: Subject::new(self.cluster_name(), "v1", "Secret", self.home(), name), resource }
+        ObjectLocation { subject: Subject::new(self.cluster_name(), "v1", "Secret", self.home(), name), resource }
     }
 
     /// Returns the record as it was before the run.
-    pub(super) async fn stored(self) -> Result<&'a Stored, Verdict> {
+    pub(super) async fn stored(self) -> Result<&'a StoredHookRecord, Verdict> {
         let read = async || {
             let stored = self.read().await?;
             let cx = &self.direct.cx;
@@ -75,19 +75,21 @@ impl<'a> HookRunner<'a> {
         self.state.stored.get_or_try_init(|| Box::pin(read())).await
     }
 
-    async fn read(self) -> Result<Stored, Verdict> {
+    async fn read(self) -> Result<StoredHookRecord, Verdict> {
         let cluster = self.direct.cx.cluster(self.at);
         let name = self.record_name();
-        let Place { subject, resource } = self.place(&name);
+        let ObjectLocation { subject, resource } = self.place(&name);
         let secret: Value = match object::read(cluster, &subject, &resource, "application/json", self.deadline()).await
         {
-            Ok(Found::There(secret)) => secret,
-            Ok(Found::NotThere) => return Ok(Stored::Absent),
-            Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden => return Ok(Stored::Forbidden),
+            Ok(ReadResult::There(secret)) => secret,
+            Ok(ReadResult::NotThere) => return Ok(StoredHookRecord::Absent),
+            Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden => {
+                return Ok(StoredHookRecord::Forbidden);
+            }
             Err(verdict) => return Err(verdict),
         };
         let bytes = secret["data"]["record"].as_str().and_then(|text| STANDARD.decode(text).ok());
-        bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).map(Stored::There).ok_or_else(|| {
+        bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).map(StoredHookRecord::There).ok_or_else(|| {
             let namespace = subject.namespace;
             let cluster = subject.cluster;
             let text = format!(
@@ -98,10 +100,10 @@ impl<'a> HookRunner<'a> {
         })
     }
 
-    pub(super) async fn write(self, record: &Record) -> Result<(), Verdict> {
+    pub(super) async fn write(self, record: &HookRecord) -> Result<(), Verdict> {
         let cx = &self.direct.cx;
         let name = self.record_name();
-        let Place { subject, resource } = self.place(&name);
+        let ObjectLocation { subject, resource } = self.place(&name);
         let manifest = json!({
             "apiVersion": "v1",
             "kind": "Secret",
@@ -143,8 +145,8 @@ impl<'a> HookRunner<'a> {
         let deadline = Instant::now() + TIMEOUT;
         let was_found = self.state.stored.get().is_some_and(|stored| stored.record().is_some());
         match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await {
-            Ok(Found::There(Bare { metadata })) => self.delete(&place, &metadata.uid, b"{}", deadline).await,
-            Ok(Found::NotThere) => Ok(()),
+            Ok(ReadResult::There(Bare { metadata })) => self.delete(&place, &metadata.uid, b"{}", deadline).await,
+            Ok(ReadResult::NotThere) => Ok(()),
             // Credentials without rights to Secrets have written no record either.
             Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden && !was_found => Ok(()),
             Err(verdict) => Err(verdict),

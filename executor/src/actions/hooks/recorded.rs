@@ -15,16 +15,16 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, field::Empty};
 
-use super::{HookRunner, run::Run};
+use super::{HookRunner, run::HookRun};
 use crate::{
-    actions::{Attempt, ObjectId, direct::Direct, hook_state::EndOf, hook_state::Stored},
-    kubernetes::locks::Past,
+    actions::{AttemptResult, ObjectId, direct::DirectActions, hook_state::EndOf, hook_state::StoredHookRecord},
+    kubernetes::locks::DesignHistory,
     plan::{
         Hook,
         target::{ClusterIx, Clusters},
     },
     policy::{
-        hooks::{Decision, Record},
+        hooks::{HookDecision, HookRecord},
         responses::{
             classify::Verdict,
             failure::{Failure, Reason},
@@ -60,10 +60,10 @@ pub(crate) struct RecordedHook {
     pub(crate) object: ObjectId,
     pub(crate) event: Event,
     /// Its result, and how long it took; `None` at its start.
-    pub(crate) end: Option<(Attempt, Duration)>,
+    pub(crate) end: Option<(AttemptResult, Duration)>,
 }
 
-impl Direct {
+impl DirectActions {
     /// Runs the recorded hooks whose event has come, and reports each.
     pub(in crate::actions) async fn recorded_hooks(
         &self,
@@ -84,7 +84,7 @@ impl HookRunner<'_> {
         // Without both options, an undeploy without steps deletes nothing.
         let removes_all = plan.undeploys() && plan.prunes() && plan.options.allow_prune_all;
         // Helm uninstalls a release whose install has failed.
-        let installs = self.state.decision.get().is_some_and(|decision| Decision::installs(*decision));
+        let installs = self.state.decision.get().is_some_and(|decision| HookDecision::installs(*decision));
         let event = match moment {
             Moment::Start | Moment::End if !plan.steps.is_empty() || plan.partial => return None,
             Moment::Start if plan.tests() => Event::Test,
@@ -111,10 +111,10 @@ impl HookRunner<'_> {
     }
 
     /// Returns the hooks of a record that are for an event, in their order.
-    fn of_event(self, record: &Record, event: Event) -> Vec<(String, Hook)> {
-        let hooks = record.hooks.iter().filter_map(|it| {
-            let id = hooks::step_id(&[event], hooks::split_id(&it.id)?.1);
-            Some((id, Hook::recorded(it.manifest.clone().into(), self.at)?))
+    fn of_event(self, record: &HookRecord, event: Event) -> Vec<(String, Hook)> {
+        let hooks = record.hooks.iter().filter_map(|recorded| {
+            let id = hooks::step_id(&[event], hooks::split_id(&recorded.id)?.1);
+            Some((id, Hook::recorded(recorded.manifest.clone().into(), self.at)?))
         });
         let mut hooks: Vec<_> = hooks.filter(|(_, hook)| hook.events.contains(&event)).collect();
         fn rank(Hook { object, spec, .. }: &Hook) -> impl Ord {
@@ -142,10 +142,10 @@ impl HookRunner<'_> {
                 stored => break stored?,
             }
         };
-        let is_noted = matches!(self.direct.inventory.past(self.at), Some(Past::Kinds(it)) if it.hooks.is_some());
+        let is_noted = matches!(self.direct.inventory.design_history(self.at), Some(DesignHistory::Kinds(inventory)) if inventory.hooks.is_some());
         match stored {
-            Stored::There(record) => Ok(self.of_event(record, event)),
-            Stored::Forbidden if self.plan.tests() || (is_noted && self.plan.undeploys()) => {
+            StoredHookRecord::There(record) => Ok(self.of_event(record, event)),
+            StoredHookRecord::Forbidden if self.plan.tests() || (is_noted && self.plan.undeploys()) => {
                 let text = format!(
                     "the hooks of this deployment are recorded in a Secret in namespace {} on cluster {}, which the credentials \
                      may not read; give the manifests, or set `hooks` to HOOKS_NEVER",
@@ -154,15 +154,15 @@ impl HookRunner<'_> {
                 );
                 Err(Verdict::Refused(Failure::new(Reason::Forbidden, text)))
             }
-            Stored::Absent | Stored::Forbidden => Ok(Vec::new()),
+            StoredHookRecord::Absent | StoredHookRecord::Forbidden => Ok(Vec::new()),
         }
     }
 
     /// Waits for the next attempt at what has failed since `began`. Reports whether there is one.
     async fn pause(self, verdict: &Verdict, began: Instant, stop: &CancellationToken) -> bool {
-        let Verdict::Again { after, patience, .. } = verdict else { return false };
+        let Verdict::Again { after, retry_policy, .. } = verdict else { return false };
         let pause = after.unwrap_or(PAUSE);
-        began.elapsed() + pause < patience.budget.min(self.plan.time_on_cluster())
+        began.elapsed() + pause < retry_policy.budget.min(self.plan.time_on_cluster())
             && stop.run_until_cancelled(sleep(pause)).await.is_some()
     }
 
@@ -173,7 +173,7 @@ impl HookRunner<'_> {
             Err(verdict) => {
                 let id = "hooks".into();
                 let object = ObjectId::default();
-                let end = Some((Attempt::ended(verdict), began.elapsed()));
+                let end = Some((AttemptResult::ended(verdict), began.elapsed()));
                 reports
                     .send(HookReport::State(Box::new(RecordedHook { cluster: self.at, id, object, event, end })))
                     .ok();
@@ -181,8 +181,10 @@ impl HookRunner<'_> {
             }
         };
         for (position, (id, hook)) in hooks.iter().enumerate() {
-            let is_same = |(at, it): &&(_, v1::TargetResult)| {
-                *at == self.at && it.step_id == *id && it.hook.as_ref().is_some_and(|it| it.event == event.name())
+            let is_same = |(at, result): &&(_, v1::TargetResult)| {
+                *at == self.at
+                    && result.step_id == *id
+                    && result.hook.as_ref().is_some_and(|hook_result| hook_result.event == event.name())
             };
             let failure = match self.direct.cx.earlier.recorded_hooks.iter().find(is_same) {
                 Some((_, earlier)) => earlier.error.as_ref().map(Failure::recorded),
@@ -223,7 +225,7 @@ impl HookRunner<'_> {
         let began = Instant::now();
         if stop.is_cancelled() {
             let failure = Failure::new(Reason::Cancelled, "not attempted: the run was stopped");
-            report(Some((Attempt::ended(Verdict::Refused(failure.clone())), Duration::ZERO)));
+            report(Some((AttemptResult::ended(Verdict::Refused(failure.clone())), Duration::ZERO)));
             return Some(failure);
         }
         report(None);
@@ -233,7 +235,7 @@ impl HookRunner<'_> {
             _ => "the deployment is removed",
         };
         let show = &|output| drop(reports.send(HookReport::Output(output)));
-        let run = Run { runner: self, hook, id, event, because, is_repeated: false, order: None, show, stop };
+        let run = HookRun { runner: self, hook, id, event, because, is_repeated: false, order: None, show, stop };
         let span = span(id, hook, self.cluster_name());
         let mut attempt = loop {
             let attempt = Box::pin(run.attempt()).instrument(span.clone()).await;

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::{HookRunner, skipped};
 use crate::{
     actions::{
-        Attempt, Done, ObjectId, Order, Ready,
+        AttemptRequest, AttemptResult, ObjectId, Ready, UnitSuccess,
         hook_state::EndOf,
         manifests::without_records,
         output::{AskedFor, Output},
@@ -22,11 +22,11 @@ use crate::{
     },
     kubernetes::objects::{
         Change, Cluster,
-        apply::{self, Applied, Patch},
-        definition, logs,
-        look::{Place, Unseen},
-        object::{self, Found},
-        readiness::{self, Awaited},
+        apply::{self, AppliedObject, Patch},
+        crd, logs,
+        look::{ObjectLocation, Unseen},
+        object::{self, ReadResult},
+        readiness::{self, ReadinessTarget},
         remove::{self, Removal},
     },
     mask::Secrets,
@@ -34,12 +34,12 @@ use crate::{
     policy::{
         deletion::{
             Live, Permit,
-            hook::{self, Facts, Kind, Present, RUN, Treatment},
+            hook::{self, HookDeletionFacts, HookKind, HookTreatment, Present, RUN},
         },
         fields::{self, Policy, refused},
         ownership::{Owner, owner},
         proof::DESIGN_LABEL,
-        readiness::Written,
+        readiness::AwaitedWrite,
         responses::{
             classify::{self, Subject, Verdict},
             failure::{Failure, Reason, capped},
@@ -50,7 +50,7 @@ use crate::{
 };
 
 /// One hook at one event.
-pub(super) struct Run<'a> {
+pub(super) struct HookRun<'a> {
     pub(super) runner: HookRunner<'a>,
     pub(super) hook: &'a Hook,
     /// Id of its step, in this plan or an earlier one.
@@ -60,21 +60,21 @@ pub(super) struct Run<'a> {
     /// Whether it runs for an install after one that has left objects.
     pub(super) is_repeated: bool,
     /// `None` if it is no step of the plan.
-    pub(super) order: Option<&'a Order>,
+    pub(super) order: Option<&'a AttemptRequest>,
     /// Reports its output.
     pub(super) show: &'a (dyn Fn(v1::ContainerOutput) + Sync),
     pub(super) stop: &'a CancellationToken,
 }
 
-impl Run<'_> {
+impl HookRun<'_> {
     /// Makes one attempt. A further one, also by the run's next owner, finds the object of this one and only waits for it.
-    pub(super) async fn attempt(&self) -> Attempt {
+    pub(super) async fn attempt(&self) -> AttemptResult {
         let hook = Some(Box::new(v1::HookResult { event: self.event.name().into(), because: self.because.into() }));
-        let mut log = Attempt { hook, ..Attempt::nothing_to_revert() };
+        let mut log = AttemptResult { hook, ..AttemptResult::nothing_to_revert() };
         match self.carry_out(&mut log).await {
-            Ok(Ok(done)) => Attempt { result: Ok(done), ..log },
+            Ok(Ok(done)) => AttemptResult { result: Ok(done), ..log },
             Ok(Err(why)) => skipped(why),
-            Err(verdict) => Attempt { result: Err(verdict), ..log },
+            Err(verdict) => AttemptResult { result: Err(verdict), ..log },
         }
     }
 
@@ -83,14 +83,14 @@ impl Run<'_> {
     }
 
     /// The inner error is why the hook does not run after all. `log` gets what was sent and changed.
-    async fn carry_out(&self, log: &mut Attempt) -> Result<Result<Done, &'static str>, Verdict> {
+    async fn carry_out(&self, log: &mut AttemptResult) -> Result<Result<UnitSuccess, &'static str>, Verdict> {
         let HookRunner { direct, plan, at, .. } = self.runner;
         let cluster = self.cluster();
         let cx = &direct.cx;
         let object = &self.hook.object;
         let run = format!("{} {} {}", direct.run_id, self.event.name(), self.id);
         if let Some((_, earlier)) = cx.earlier.hooks_done.iter().find(|(on, done)| *on == at && done.run == run) {
-            return Ok(Ok(Done::new(v1::Change::Created, Some(earlier.object.clone().into()))));
+            return Ok(Ok(UnitSuccess::new(v1::Change::Created, Some(earlier.object.clone().into()))));
         }
         let stands_in = self.order.is_some() && self.event.phase() == Phase::Pre && plan.has_ordinary(object, at);
         let manifest = self.manifest(&run, stands_in && !object.head.runs_to_an_end());
@@ -99,24 +99,24 @@ impl Run<'_> {
         let place = match cluster.locate(&subject, self.runner.deadline()).await {
             Ok(place) => place,
             // The run may still create the kind.
-            Err(Unseen::NotServed) if plan.dry_run => return Ok(Ok(Done::new(v1::Change::Created, None))),
+            Err(Unseen::NotServed) if plan.dry_run => return Ok(Ok(UnitSuccess::new(v1::Change::Created, None))),
             Err(Unseen::NotServed) => return Err(self.refine(classify::kind_unknown(&subject, None, None), &subject)),
             Err(Unseen::Unreadable(verdict)) => return Err(verdict),
         };
         let read = object::read(cluster, &place.subject, &place.resource, "application/json", self.runner.deadline());
         let live: Option<Value> = match read.await {
-            Ok(Found::There(live)) => Some(live),
-            Ok(Found::NotThere) => None,
+            Ok(ReadResult::There(live)) => Some(live),
+            Ok(ReadResult::NotThere) => None,
             Err(Verdict::Refused(_)) if plan.compares => None,
             Err(verdict) => return Err(verdict),
         };
         let metadata = live.as_ref().map(Metadata::of);
         let as_live = |metadata| Live { api_version: subject.api_version, kind: subject.kind, plural: "", metadata };
         let declared = Metadata::of(&manifest);
-        let facts = Facts {
-            kind: Kind::of(subject.api_version, subject.kind),
+        let facts = HookDeletionFacts {
+            kind: HookKind::of(subject.api_version, subject.kind),
             deletes_before: self.hook.spec.deletes_before,
-            is_kept: metadata.iter().chain([&declared]).any(|it| as_live(it).is_kept()),
+            is_kept: metadata.iter().chain([&declared]).any(|metadata| as_live(metadata).is_kept()),
             stands_in,
             spares_ordinary: self.event.phase() != Phase::Pre || self.order.is_none(),
             is_repeated: self.is_repeated,
@@ -140,28 +140,28 @@ impl Run<'_> {
         let metadata = metadata.unwrap_or_default();
         let deadline = Instant::now() + plan.time_of_hook();
         let applied = match treatment {
-            Treatment::Leave(why) => return Ok(Err(why)),
-            Treatment::Refuse => return Err(self.refusal(&place.subject, &metadata).await),
+            HookTreatment::Leave(why) => return Ok(Err(why)),
+            HookTreatment::Refuse => return Err(self.refusal(&place.subject, &metadata).await),
             _ if plan.dry_run => {
-                let is_new = live.is_none() || treatment == Treatment::Replace;
-                return self.rehearse(&patch, is_new).await.map(Ok);
+                let is_new = live.is_none() || treatment == HookTreatment::Replace;
+                return self.dry_run_apply(&patch, is_new).await.map(Ok);
             }
-            Treatment::Await => {
+            HookTreatment::Await => {
                 let body = live.unwrap_or_default().to_string().into();
-                Applied { change: Change::Created, body, ..unchanged(metadata) }
+                AppliedObject { change: Change::Created, body, ..unchanged(metadata) }
             }
-            Treatment::Replace => {
+            HookTreatment::Replace => {
                 // Deleting the object of an earlier run is no attempt at the hook, unless it fails.
                 let deleted = self.runner.delete(&place, &metadata.uid, &object.manifest, deadline).await;
                 deleted.inspect_err(|_| log.sent += 1)?;
                 log.changed = Some(v1::Change::Removed);
                 self.write(&patch, log).await?
             }
-            Treatment::Apply => self.write(&patch, log).await?,
+            HookTreatment::Apply => self.write(&patch, log).await?,
         };
         cx.has_run_hooks[at].store(true, Ordering::Relaxed);
-        let is_new = applied.change == Change::Created && treatment != Treatment::Await;
-        let may_delete = hook::may_delete_after(facts, is_new, object.head.is_definition());
+        let is_new = applied.change == Change::Created && treatment != HookTreatment::Await;
+        let may_delete = hook::may_delete_after(facts, is_new, object.head.is_crd());
         self.conclude(&place, applied, (run, may_delete), deadline, log).await.map(Ok)
     }
 
@@ -212,7 +212,7 @@ impl Run<'_> {
     }
 
     /// Has the API server validate the object. Any other refusal may be due to what the run has not created yet.
-    async fn rehearse(&self, patch: &Patch<'_>, is_new: bool) -> Result<Done, Verdict> {
+    async fn dry_run_apply(&self, patch: &Patch<'_>, is_new: bool) -> Result<UnitSuccess, Verdict> {
         if !self.runner.plan.compares && self.hook.object.kind_by.is_none() {
             match apply::validate_as_new(self.cluster(), patch, self.runner.deadline()).await {
                 // The run leaves those out.
@@ -222,11 +222,12 @@ impl Run<'_> {
             }
         }
         let change = if is_new { Change::Created } else { Change::Configured };
-        let applied = Applied { change, namespace: patch.subject.namespace.to_owned(), ..Applied::default() };
+        let applied =
+            AppliedObject { change, namespace: patch.subject.namespace.to_owned(), ..AppliedObject::default() };
         Ok(done(&patch.subject, applied, Evidence::Read))
     }
 
-    async fn write(&self, patch: &Patch<'_>, log: &mut Attempt) -> Result<Applied, Verdict> {
+    async fn write(&self, patch: &Patch<'_>, log: &mut AttemptResult) -> Result<AppliedObject, Verdict> {
         let HookRunner { direct, plan, at, .. } = self.runner;
         let deadline = self.runner.deadline();
         log.sent += 1;
@@ -259,21 +260,21 @@ impl Run<'_> {
     /// Waits for the hook, and applies its delete policy if it `may_delete`.
     async fn conclude(
         &self,
-        place: &Place<'_>,
-        applied: Applied,
+        place: &ObjectLocation<'_>,
+        applied: AppliedObject,
         (run, may_delete): (String, bool),
         deadline: Instant,
-        log: &mut Attempt,
-    ) -> Result<Done, Verdict> {
+        log: &mut AttemptResult,
+    ) -> Result<UnitSuccess, Verdict> {
         let HookRunner { direct, at, state, .. } = self.runner;
         let object = &self.hook.object;
         let temporary = || state.temporary.lock().expect("nothing panics while it holds the lock");
         log.changed = Some(applied.change.into());
         self.order.iter().for_each(|order| order.progress.written());
-        let ended = match object.head.is_definition() {
+        let ended = match object.head.is_crd() {
             true => {
                 let Subject { api_version, name, .. } = place.subject;
-                definition::served(self.cluster(), api_version, name, &object.manifest, self.stop, deadline).await
+                crd::served(self.cluster(), api_version, name, &object.manifest, self.stop, deadline).await
             }
             false if self.hook.is_awaited() => self.until_completed(place, &applied, deadline).await,
             false => Ok(()),
@@ -303,21 +304,31 @@ impl Run<'_> {
         }
     }
 
-    async fn until_completed(&self, place: &Place<'_>, applied: &Applied, deadline: Instant) -> Result<(), Verdict> {
+    async fn until_completed(
+        &self,
+        place: &ObjectLocation<'_>,
+        applied: &AppliedObject,
+        deadline: Instant,
+    ) -> Result<(), Verdict> {
         let HookRunner { direct, plan, state, at, .. } = self.runner;
         let cluster = self.cluster();
         let secrets = || {
-            let recorded = state.stored.get().and_then(|it| it.record()).into_iter().flat_map(|it| &it.hooks);
-            let recorded = recorded.filter_map(|it| serde_json::from_str(&it.manifest).ok());
+            let recorded =
+                state.stored.get().and_then(|stored| stored.record()).into_iter().flat_map(|record| &record.hooks);
+            let recorded = recorded.filter_map(|hook| serde_json::from_str(&hook.manifest).ok());
             recorded
-                .map(|it| Secrets::of_value(&it))
+                .map(|manifest| Secrets::of_value(&manifest))
                 .fold(cluster.secrets_around(&self.hook.object.manifest), Secrets::and)
         };
-        let awaited = Awaited {
+        let awaited = ReadinessTarget {
             subject: place.subject.clone(),
             resource: &place.resource,
             design_id: &direct.cx.plan.design.id,
-            written: Written { object: serde_json::from_slice(&applied.body).ok(), listed: None, is_unchanged: false },
+            written: AwaitedWrite {
+                object: serde_json::from_slice(&applied.body).ok(),
+                listed: None,
+                is_unchanged: false,
+            },
             is_required: true,
             is_hook: true,
             extension: None,
@@ -369,7 +380,7 @@ impl HookRunner<'_> {
     /// Deletes the object with this uid, and waits until it is gone.
     pub(super) async fn delete(
         self,
-        place: &Place<'_>,
+        place: &ObjectLocation<'_>,
         uid: &str,
         manifest: &[u8],
         deadline: Instant,
@@ -405,7 +416,9 @@ impl HookRunner<'_> {
                 Err(Unseen::Unreadable(verdict)) => Err(verdict),
             };
             warnings.extend(
-                deleted.err().map(|it| format!("a hook was not deleted after it had run: {}", it.failure().message)),
+                deleted
+                    .err()
+                    .map(|verdict| format!("a hook was not deleted after it had run: {}", verdict.failure().message)),
             );
         }
         warnings

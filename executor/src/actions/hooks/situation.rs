@@ -5,18 +5,18 @@ use switchyard_proto::v1;
 
 use super::HookRunner;
 use crate::{
-    actions::{Order, compare::compare, hook_state::Stored, task::Task},
+    actions::{AttemptRequest, compare::compare, hook_state::StoredHookRecord, task::ObjectTask},
     kubernetes::{
-        locks::Past,
+        locks::DesignHistory,
         objects::{
             look::Unseen,
-            object::{self, Bare, Found, METADATA_ONLY},
+            object::{self, Bare, METADATA_ONLY, ReadResult},
         },
     },
     plan::{self, Work, target::StepIx},
     policy::{
-        deletion::{self, Live, hook::Kind},
-        hooks::{self, Cause, Decision, Facts, Occasion},
+        deletion::{self, Live, hook::HookKind},
+        hooks::{self, HookCause, HookDecision, HookDecisionFacts, HookTrigger},
         responses::classify::Verdict,
     },
 };
@@ -25,7 +25,7 @@ use crate::{
 const AT_ONCE: usize = 16;
 
 impl HookRunner<'_> {
-    pub(super) async fn decide(self, order: &Order) -> Result<Decision, Verdict> {
+    pub(super) async fn decide(self, order: &AttemptRequest) -> Result<HookDecision, Verdict> {
         let Self { plan, direct, at, .. } = self;
         // An unchanged deployment needs both the record and the lists.
         let lists = direct.inventory.seen(&direct.cx, (order.step, at), crate::actions::inventory::deadline_of(order));
@@ -34,11 +34,11 @@ impl HookRunner<'_> {
         let mut record = stored.record().cloned();
         // The Secret that records the hooks can outlive its deployment, if an undeploy could not delete it. That undeploy has still
         // deleted the Lease. So without a Lease the objects are read, or a new install would run the hooks of an upgrade.
-        let is_certain =
-            record.as_ref().is_some_and(|it| it.installed) && direct.inventory.past(at) != Some(&Past::Nothing);
+        let is_certain = record.as_ref().is_some_and(|record| record.installed)
+            && direct.inventory.design_history(at) != Some(&DesignHistory::Nothing);
         let is_there = is_certain || plan.tests() || self.is_there().await?;
         record.iter_mut().for_each(|record| record.installed &= is_there);
-        let mut decision = hooks::decide(Facts {
+        let mut decision = hooks::decide(HookDecisionFacts {
             operation: plan.operation,
             hooks: plan.options.hooks,
             is_rollback: plan.options.is_rollback,
@@ -46,23 +46,24 @@ impl HookRunner<'_> {
             is_there,
             is_install: plan.sources.is_install_on(at),
             // Whoever may only look at objects is told about those.
-            digest: (!(plan.compares && matches!(stored, Stored::Forbidden))).then_some(&self.planned().digest),
+            digest: (!(plan.compares && matches!(stored, StoredHookRecord::Forbidden)))
+                .then_some(&self.planned().digest),
         });
         let has_hook = || plan.hooks_on(at).any(|(_, hook)| decision.event(&hook.events).is_some());
-        if decision.cause != Cause::NothingChanges || !has_hook() {
+        if decision.cause != HookCause::NothingChanges || !has_hook() {
             return Ok(decision);
         }
         if self.changes_objects(order).await {
             // A partial run changes objects, and leaves the record of the hooks as it is.
             let follows_partial_run = direct.cx.cluster(at).record.get().is_some_and(|deployment| deployment.partial);
             let is_repair = !follows_partial_run && record.is_some_and(|record| record.is_repeated_by(self.planned()));
-            decision.cause = if is_repair { Cause::Repair } else { Cause::ObjectChanges };
+            decision.cause = if is_repair { HookCause::Repair } else { HookCause::ObjectChanges };
         }
         if !decision.runs() && self.deletes_left_overs().await {
-            decision.cause = Cause::ObjectChanges;
+            decision.cause = HookCause::ObjectChanges;
         }
         if !decision.runs() && self.lacks_lasting_object(decision).await {
-            decision.cause = Cause::HookMissing;
+            decision.cause = HookCause::HookMissing;
         }
         Ok(decision)
     }
@@ -72,7 +73,8 @@ impl HookRunner<'_> {
     async fn is_there(self) -> Result<bool, Verdict> {
         let objects = self.plan.steps.iter().filter_map(|step| step.work_on(self.at)?.object_or_hook());
         // A custom resource cannot exist before its CRD, and looking for the kind would take longer than all the rest.
-        let telling = objects.filter(|it| it.kind_by.is_none() && !it.head.is_definition() && !it.head.is_namespace());
+        let telling =
+            objects.filter(|object| object.kind_by.is_none() && !object.head.is_crd() && !object.head.is_namespace());
         let reads: Vec<_> = telling.map(|object| self.shows_deployment(object).boxed()).collect();
         let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE);
         while let Some(shows) = reads.next().await {
@@ -83,7 +85,7 @@ impl HookRunner<'_> {
         Ok(false)
     }
 
-    async fn shows_deployment(self, object: &plan::Direct) -> Result<bool, Verdict> {
+    async fn shows_deployment(self, object: &plan::DirectObject) -> Result<bool, Verdict> {
         let cx = &self.direct.cx;
         let deadline = self.deadline();
         let cluster = cx.cluster(self.at);
@@ -93,23 +95,23 @@ impl HookRunner<'_> {
             Err(_) => return Ok(false),
         };
         match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await {
-            Ok(Found::There(Bare { metadata })) => {
+            Ok(ReadResult::There(Bare { metadata })) => {
                 let api_version = place.subject.api_version;
                 let kind = place.subject.kind;
                 let plural = &place.resource.plural;
                 Ok(hooks::shows_deployment(Live { api_version, kind, plural, metadata: &metadata }, &cx.state.instance))
             }
             // The object's own step reports a refusal.
-            Ok(Found::NotThere) | Err(Verdict::Refused(_)) => Ok(false),
+            Ok(ReadResult::NotThere) | Err(Verdict::Refused(_)) => Ok(false),
             Err(verdict) => Err(verdict),
         }
     }
 
     /// Reports whether an object is gone that a hook has created at the install and left for the application, such as a Secret.
-    async fn lacks_lasting_object(self, decision: Decision) -> bool {
-        let install = Decision { occasion: Occasion::Install, ..decision };
+    async fn lacks_lasting_object(self, decision: HookDecision) -> bool {
+        let install = HookDecision { trigger: HookTrigger::Install, ..decision };
         let hooks: Vec<_> = self.plan.hooks_on(self.at).map(|(_, hook)| hook).collect();
-        let is_deleted = |head: &plan::Head| {
+        let is_deleted = |head: &plan::ManifestHead| {
             let mut deleting = hooks.iter().filter(|hook| hook.spec.deletes_on_success).map(|hook| &hook.object.head);
             deleting.any(|other| other.kind == head.kind && other.metadata.name == head.metadata.name)
         };
@@ -117,7 +119,7 @@ impl HookRunner<'_> {
         for hook in &hooks {
             let head = &hook.object.head;
             let has_run = install.event(&hook.spec.events).is_some();
-            let lasts = Kind::of(&head.api_version, &head.kind) != Kind::Task && !is_deleted(head);
+            let lasts = HookKind::of(&head.api_version, &head.kind) != HookKind::Task && !is_deleted(head);
             if has_run && lasts && decision.event(&hook.events).is_some() && !hook.has_generated_name() {
                 reads.push(self.is_absent(&hook.object).boxed());
             }
@@ -126,16 +128,16 @@ impl HookRunner<'_> {
     }
 
     /// An object that cannot be read counts as present.
-    async fn is_absent(self, object: &plan::Direct) -> bool {
+    async fn is_absent(self, object: &plan::DirectObject) -> bool {
         let cx = &self.direct.cx;
         let cluster = cx.cluster(self.at);
         let Ok(place) = cluster.locate(&cx.subject(object, cluster), self.deadline()).await else { return false };
         let read = object::read::<Bare>(cluster, &place.subject, &place.resource, METADATA_ONLY, self.deadline());
-        matches!(read.await, Ok(Found::NotThere))
+        matches!(read.await, Ok(ReadResult::NotThere))
     }
 
     /// Reports whether the run changes an object, or may. Only those that the lists do not prove to be as planned cost a request.
-    async fn changes_objects(self, order: &Order) -> bool {
+    async fn changes_objects(self, order: &AttemptRequest) -> bool {
         let Self { plan, direct, at, .. } = self;
         let comparisons = plan.steps.iter_enumerated().filter_map(|(step, planned)| match planned.work_on(at)? {
             Work::Direct(object) => {
@@ -152,14 +154,14 @@ impl HookRunner<'_> {
         let Self { plan, direct, at, .. } = self;
         let is_deleted = |live: Live<'_>| {
             let decision = direct.cx.judge(at, None).decide(live, None);
-            matches!(decision, deletion::Decision::Delete(_) | deletion::Decision::ListContents)
+            matches!(decision, deletion::DeletionDecision::Delete(_) | deletion::DeletionDecision::ListContents)
         };
         plan.options.prune == v1::Prune::Delete
-            && direct.dropped(at, self.deadline()).await.objects.iter().any(|it| is_deleted(it.live()))
+            && direct.dropped(at, self.deadline()).await.objects.iter().any(|left_over| is_deleted(left_over.live()))
     }
 
-    async fn differs(self, step: StepIx, object: &plan::Direct, order: &Order) -> bool {
-        let order = Order {
+    async fn differs(self, step: StepIx, object: &plan::DirectObject, order: &AttemptRequest) -> bool {
+        let order = AttemptRequest {
             step,
             attempt: 1,
             lost_since: None,
@@ -168,7 +170,7 @@ impl HookRunner<'_> {
             stop: order.stop.clone(),
             ..*order
         };
-        let compared = self.direct.attempt((object, self.at), &order, async |task: Task<'_>| compare(task).await);
+        let compared = self.direct.attempt((object, self.at), &order, async |task: ObjectTask<'_>| compare(task).await);
         compared.await.result.is_err()
     }
 }

@@ -12,7 +12,7 @@ use crate::{
         client::discovery::Resource,
         objects::{
             listing::{self, Kind},
-            object::{self, Found, METADATA_ONLY},
+            object::{self, METADATA_ONLY, ReadResult},
         },
     },
     plan::{Plan, target::ClusterIx},
@@ -21,9 +21,9 @@ use crate::{
 };
 
 /// What is known of Helm's objects of one kind in one namespace.
-pub(super) type Names = Arc<OnceCell<Known>>;
+pub(super) type HelmNamesCell = Arc<OnceCell<HelmObjectNames>>;
 
-pub(super) enum Known {
+pub(super) enum HelmObjectNames {
     Listed(HashSet<String>),
     /// No list was sent, since one read tells as much.
     NotListed,
@@ -46,23 +46,24 @@ impl Inventory {
             // The kind has just been listed, and the API server can hold back another list for 100 ms until its cache is current.
             // It answers a read at once.
             if is_alone(&cx.plan, at, subject, resource) {
-                return Known::NotListed;
+                return HelmObjectNames::NotListed;
             }
             let kind =
                 Kind { api_version: subject.api_version.into(), kind: subject.kind.into(), resource: resource.clone() };
             match listing::labelled(cluster, &kind, subject.namespace, LABEL, deadline).await {
-                Ok(found) => Known::Listed(found.into_iter().map(|metadata| metadata.name).collect()),
-                Err(_) => Known::Failed,
+                Ok(found) => HelmObjectNames::Listed(found.into_iter().map(|metadata| metadata.name).collect()),
+                Err(_) => HelmObjectNames::Failed,
             }
         };
         match cell.get_or_init(list).await {
-            Known::Listed(names) => names.contains(subject.name),
-            Known::NotListed => match object::read(cluster, subject, resource, METADATA_ONLY, deadline).await {
-                Ok(Found::There(Bare { metadata })) => has_label(&metadata),
-                Ok(Found::NotThere) => false,
+            HelmObjectNames::Listed(names) => names.contains(subject.name),
+            HelmObjectNames::NotListed => match object::read(cluster, subject, resource, METADATA_ONLY, deadline).await
+            {
+                Ok(ReadResult::There(Bare { metadata })) => has_label(&metadata),
+                Ok(ReadResult::NotThere) => false,
                 Err(_) => true,
             },
-            Known::Failed => true,
+            HelmObjectNames::Failed => true,
         }
     }
 }

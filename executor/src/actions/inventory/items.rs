@@ -11,7 +11,7 @@ use switchyard_service::budget::Share;
 
 use super::{
     list::Labelled,
-    prove::{Prover, Seen},
+    prove::{InventoryObject, Prover},
     wants_others,
 };
 use crate::{
@@ -27,21 +27,21 @@ use crate::{
         ownership::tracking::{Tracking, address},
         proof::{DESIGN_LABEL, TRACKING, schemas},
     },
-    wire::{self, Identity},
+    wire::{self, IdentityMetadata},
 };
 
 /// What is kept of a listed object.
-pub(super) enum Item {
-    Planned(StepIx, Box<Seen>),
+pub(super) enum InventoryItem {
+    Planned(StepIx, Box<InventoryObject>),
     Other(Box<Labelled>),
 }
 
 /// The plan's objects by namespace and name, each with the step that it is checked for. There is none if an adapter writes the
 /// object, or if it is listed in another version, or if two steps declare it, so that each may undo the other's changes.
-type Planned<'a> = HashMap<(String, String), Option<(StepIx, &'a plan::Direct)>>;
+type Planned<'a> = HashMap<(String, String), Option<(StepIx, &'a plan::DirectObject)>>;
 
 /// Reads the items of one list.
-pub(super) struct Items<'a> {
+pub(super) struct InventoryItemReader<'a> {
     prover: &'a Prover<'a>,
     kind: &'a Arc<Kind>,
     at: ClusterIx,
@@ -52,17 +52,17 @@ pub(super) struct Items<'a> {
     pub(super) origins: BTreeSet<String>,
 }
 
-impl<'a> Items<'a> {
+impl<'a> InventoryItemReader<'a> {
     /// `steps` are the direct steps of the kind, in the version that was asked for.
     pub(super) fn new(
         prover: &'a Prover<'a>,
         kind: &'a Arc<Kind>,
         at: ClusterIx,
-        steps: &[(StepIx, &'a plan::Direct)],
+        steps: &[(StepIx, &'a plan::DirectObject)],
         memory: &'a Mutex<Share>,
     ) -> Self {
         let plan = &prover.cx.plan;
-        let key = |object: &plan::Direct| {
+        let key = |object: &plan::DirectObject| {
             let namespace = if kind.resource.namespaced { plan.namespace_of(object) } else { "" };
             (namespace.to_owned(), object.head.metadata.name.clone())
         };
@@ -70,7 +70,9 @@ impl<'a> Items<'a> {
         for step in steps {
             planned.entry(key(step.1)).and_modify(|twice| *twice = None).or_insert(Some(*step));
         }
-        let is_of_kind = |it: &&plan::Direct| it.head.kind == kind.kind && it.head.group() == group(&kind.api_version);
+        let is_of_kind = |object: &&plan::DirectObject| {
+            object.head.kind == kind.kind && object.head.group() == group(&kind.api_version)
+        };
         for object in plan.objects_on(at).filter(is_of_kind) {
             planned.entry(key(object)).or_default();
         }
@@ -78,9 +80,9 @@ impl<'a> Items<'a> {
     }
 
     /// Reads an item. A CRD is first tried with hashes in place of its schemas, which is much faster and enough if it is unchanged.
-    pub(super) fn read(&mut self, text: &str) -> Option<Item> {
+    pub(super) fn read(&mut self, text: &str) -> Option<InventoryItem> {
         let hashed = (!self.prover.hashed.is_empty()).then(|| schemas::hashed(text)).flatten();
-        let is_proven = |item: &Item| matches!(item, Item::Planned(_, seen) if seen.is_proven);
+        let is_proven = |item: &InventoryItem| matches!(item, InventoryItem::Planned(_, seen) if seen.is_proven);
         let item =
             hashed.and_then(|hashed| self.sort(&hashed, true)).filter(is_proven).or_else(|| self.sort(text, false));
         // Other objects may still repeat the values of a Secret that the run changes or no longer has.
@@ -91,27 +93,30 @@ impl<'a> Items<'a> {
         item
     }
 
-    fn sort(&mut self, text: &str, is_hashed: bool) -> Option<Item> {
+    fn sort(&mut self, text: &str, is_hashed: bool) -> Option<InventoryItem> {
         let cx = self.prover.cx;
         let Kind { api_version, kind, .. } = &**self.kind;
         // Items are parsed one at a time and dropped after the check, because they may hold secrets.
         let object: Value = serde_json::from_str(text).ok()?;
-        let Identity { name, namespace, uid, resource_version, .. } = wire::Item::deserialize(&object).ok()?.metadata;
+        let IdentityMetadata { name, namespace, uid, resource_version, .. } =
+            wire::IdentityItem::deserialize(&object).ok()?.metadata;
         // Whatever the selector made of the design's id.
         if object["metadata"]["labels"][DESIGN_LABEL] != cx.plan.design.id {
             return None;
         }
         let key = (namespace, name);
         let labelled = || Box::new(Labelled::new(self.kind, &object));
-        let Some(step) = self.planned.get(&key) else { return wants_others(&cx.plan).then(|| Item::Other(labelled())) };
+        let Some(step) = self.planned.get(&key) else {
+            return wants_others(&cx.plan).then(|| InventoryItem::Other(labelled()));
+        };
         let annotation = object["metadata"]["annotations"][TRACKING].as_str();
         let address = address(api_version, kind, &key.0, &key.1);
-        let tracking = annotation.map(Tracking::parse).filter(|it| it.names(&cx.plan.design.id, &address));
+        let tracking = annotation.map(Tracking::parse).filter(|tracking| tracking.names(&cx.plan.design.id, &address));
         if cx.state.instance.is_derived
             && annotation.is_some() == tracking.is_some()
             && !kind::is_namespace(api_version, kind)
         {
-            self.origins.insert(tracking.as_ref().map(|it| it.origin.clone()).unwrap_or_default());
+            self.origins.insert(tracking.as_ref().map(|tracking| tracking.origin.clone()).unwrap_or_default());
         }
         if !cx.plan.undeploys() && !object["metadata"]["ownerReferences"].is_null() {
             cx.state.deploys_owned(self.at, labelled().live());
@@ -120,19 +125,19 @@ impl<'a> Items<'a> {
             && !cx.plan.undeploys()
             && !Relations::of(api_version, kind, &key.0, &object).uses.is_empty()
         {
-            let is_held =
-                fields::is_held(&object) || step.is_some_and(|(_, it)| Policy::of(&it.manifest).is_create_only);
+            let is_held = fields::is_held(&object)
+                || step.is_some_and(|(_, planned)| Policy::of(&planned.manifest).is_create_only);
             let found = labelled();
             cx.state.used_before(self.at, found.live(), found.relations.uses.clone(), is_held);
         }
         let step = (*step)?;
-        let seen = Seen { namespace: key.0, uid, resource_version, tracking, ..Seen::default() };
+        let seen = InventoryObject { namespace: key.0, uid, resource_version, tracking, ..InventoryObject::default() };
         let has_memory =
             || self.memory.lock().expect("nothing panics while it holds the lock").take(text.len()).is_ok();
         let seen = match cx.plan.undeploys() {
-            true => Seen { labelled: Some(labelled()), ..seen },
+            true => InventoryObject { labelled: Some(labelled()), ..seen },
             false => self.prover.check(step, (object, is_hashed), seen, has_memory),
         };
-        Some(Item::Planned(step.0, seen.into()))
+        Some(InventoryItem::Planned(step.0, seen.into()))
     }
 }

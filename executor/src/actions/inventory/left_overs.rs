@@ -16,17 +16,17 @@ use switchyard_proto::v1::{Change, KeepReason};
 use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
-    Inventory, Lists,
+    ClusterListings, Inventory,
     list::{Labelled, Query},
     namespaces, needs,
 };
 use crate::{
-    actions::{Attempt, LeftOver, context::Context},
+    actions::{AttemptResult, LeftOver, context::Context},
     kubernetes::{
-        locks::Past,
+        locks::DesignHistory,
         objects::{
-            Record, lease,
-            listing::{self, Unlisted},
+            DeploymentRecord, lease,
+            listing::{self, ListError},
         },
     },
     plan::{
@@ -35,7 +35,7 @@ use crate::{
         target::{ClusterIx, Clusters},
     },
     policy::{
-        deletion::{Kept, Live},
+        deletion::{KeepDecision, Live},
         ownership::tracking::{Tracking, user_key},
         proof::DESIGN_LABEL,
         responses::failure::capped,
@@ -48,7 +48,7 @@ const AT_ONCE: usize = 16;
 const NAMED: usize = 10;
 
 /// The searches of a run.
-pub(in crate::actions) struct LeftOvers {
+pub(in crate::actions) struct LeftOverSearches {
     by_cluster: Clusters<OnceCell<Dropped>>,
     /// Whether a step has found its object to exist.
     has_met: Clusters<AtomicBool>,
@@ -65,13 +65,13 @@ pub(in crate::actions) struct Dropped {
     /// Uids of those that have been reported.
     pub(in crate::actions) reported: Mutex<HashSet<String>>,
     /// What the Lease should record from now on.
-    pub(in crate::actions) inventory: Option<lease::Inventory>,
+    pub(in crate::actions) inventory: Option<lease::KindInventory>,
     /// The kinds that may have more, by cause.
     gaps: BTreeMap<String, Vec<String>>,
 }
 
 /// The search on one cluster.
-struct Search<'a> {
+struct LeftOverSearch<'a> {
     cx: &'a Context,
     inventory: &'a Inventory,
     at: ClusterIx,
@@ -79,7 +79,7 @@ struct Search<'a> {
     dropped: Dropped,
 }
 
-impl LeftOvers {
+impl LeftOverSearches {
     pub(in crate::actions) fn new(plan: &Plan) -> Self {
         Self {
             by_cluster: plan.clusters.iter().map(|_| OnceCell::new()).collect(),
@@ -90,15 +90,16 @@ impl LeftOvers {
     }
 
     /// Records what an attempt shows about the past of the design.
-    pub(in crate::actions) fn note(&self, cx: &Context, at: ClusterIx, attempt: &Attempt) {
+    pub(in crate::actions) fn note(&self, cx: &Context, at: ClusterIx, attempt: &AttemptResult) {
         let done = attempt.result.as_ref().ok();
         let Some(object) =
-            done.and_then(|it| it.object.as_ref()).or_else(|| attempt.observed.as_ref()?.object.as_ref())
+            done.and_then(|done| done.object.as_ref()).or_else(|| attempt.observed.as_ref()?.object.as_ref())
         else {
             return;
         };
-        let was_ours = done
-            .is_none_or(|it| matches!(it.change, Change::Configured | Change::Unchanged) && it.shared_with.is_none());
+        let was_ours = done.is_none_or(|done| {
+            matches!(done.change, Change::Configured | Change::Unchanged) && done.shared_with.is_none()
+        });
         if was_ours && !kind::is_protected(&object.api_version, &object.kind, &object.name) {
             self.has_met[at].store(true, Ordering::Relaxed);
         }
@@ -115,7 +116,7 @@ impl LeftOvers {
         at: ClusterIx,
         deadline: Instant,
     ) -> &Dropped {
-        let search = || Search { cx, inventory, at, deadline, dropped: Dropped::default() };
+        let search = || LeftOverSearch { cx, inventory, at, deadline, dropped: Dropped::default() };
         self.by_cluster[at].get_or_init(|| search().run(self.has_met[at].load(Ordering::Relaxed)).boxed()).await
     }
 
@@ -133,12 +134,12 @@ impl Dropped {
         }
     }
 
-    fn listed(&mut self, kind: &str, result: &Result<bool, Unlisted>) {
+    fn listed(&mut self, kind: &str, result: &Result<bool, ListError>) {
         match result {
             Ok(true) => {}
             Ok(false) => self.gap(kind, "only the plan's namespaces were searched, because listing all is forbidden"),
-            Err(Unlisted::Forbidden(_)) => self.gap(kind, "listing is forbidden"),
-            Err(Unlisted::Failed(why)) => self.gap(kind, why),
+            Err(ListError::Forbidden(_)) => self.gap(kind, "listing is forbidden"),
+            Err(ListError::Failed(why)) => self.gap(kind, why),
         }
     }
 
@@ -154,26 +155,29 @@ impl Dropped {
     }
 }
 
-impl Search<'_> {
+impl LeftOverSearch<'_> {
     async fn run(mut self, has_met: bool) -> Dropped {
         let Self { cx, inventory, at, deadline, .. } = self;
         let plan = &cx.plan;
-        let past = inventory.past(at);
-        if !inventory.may_be_there(cx, at) && (past.is_none() || !has_met) {
-            if past.is_none() {
+        let design_history = inventory.design_history(at);
+        if !inventory.may_be_there(cx, at) && (design_history.is_none() || !has_met) {
+            if design_history.is_none() {
                 self.dropped.gap("all kinds", "the executor keeps no Leases; PRUNE_DELETE searches without one");
             }
             return self.dropped;
         }
         let lists = inventory.lists(cx, at, deadline).await;
-        let mut recorded = match past {
-            Some(Past::Kinds(recorded)) => recorded.clone(),
-            _ => lease::Inventory { kinds: plan.kinds_on(at).collect(), ..lease::Inventory::default() },
+        let mut recorded = match design_history {
+            Some(DesignHistory::Kinds(recorded)) => recorded.clone(),
+            _ => lease::KindInventory { kinds: plan.kinds_on(at).collect(), ..lease::KindInventory::default() },
         };
-        let is_lost = past == Some(&Past::Nothing) && (has_met || !lists.seen.is_empty() || !lists.others.is_empty());
+        let is_lost = design_history == Some(&DesignHistory::Nothing)
+            && (has_met || !lists.seen.is_empty() || !lists.others.is_empty());
         let searches_all = recorded.is_complete != Some(true) && (plan.prunes() || is_lost);
         let unrecorded = if searches_all { self.unrecorded_kinds(lists).await } else { Vec::new() };
-        if !searches_all && (recorded.is_complete == Some(false) || matches!(past, None | Some(Past::Unknown))) {
+        if !searches_all
+            && (recorded.is_complete == Some(false) || matches!(design_history, None | Some(DesignHistory::Unknown)))
+        {
             let cause = "the design's Lease was lost or cannot be read; PRUNE_DELETE searches without it";
             self.dropped.gap("kinds that the plan does not have", cause);
         }
@@ -181,52 +185,58 @@ impl Search<'_> {
 
         let mut dropped = self.dropped;
         let mut uids = HashSet::new();
-        dropped.objects.retain(|it| is_left_over(cx, at, it.live()) && uids.insert(it.metadata.uid.clone()));
-        dropped.objects.sort_by_cached_key(|it| it.live().address());
+        dropped
+            .objects
+            .retain(|object| is_left_over(cx, at, object.live()) && uids.insert(object.metadata.uid.clone()));
+        dropped.objects.sort_by_cached_key(|object| object.live().address());
         if searches_all {
-            dropped.objects.iter().for_each(|it| recorded.kinds.insert(&it.kind.api_version, &it.kind.kind));
+            dropped
+                .objects
+                .iter()
+                .for_each(|object| recorded.kinds.insert(&object.kind.api_version, &object.kind.kind));
             if dropped.gaps.is_empty() || is_lost {
                 recorded.is_complete = Some(dropped.gaps.is_empty());
             }
             dropped.inventory = Some(recorded);
         }
-        let reported = cx.earlier.left_overs.iter().filter(|it| it.cluster == plan.clusters[at]);
-        dropped.reported = Mutex::new(reported.filter_map(|it| Some(it.object.as_ref()?.uid.clone())).collect());
+        let reported = cx.earlier.left_overs.iter().filter(|left_over| left_over.cluster == plan.clusters[at]);
+        dropped.reported =
+            Mutex::new(reported.filter_map(|left_over| Some(left_over.object.as_ref()?.uid.clone())).collect());
         needs::record(cx, at, lists, &dropped.objects, deadline).await;
         dropped
     }
 
     /// Returns apiVersion and kind of all that the cluster serves and the run has not listed.
-    async fn unrecorded_kinds(&mut self, lists: &Lists) -> Vec<(String, String)> {
+    async fn unrecorded_kinds(&mut self, lists: &ClusterListings) -> Vec<(String, String)> {
         let (all, unknown) = listing::all_kinds(self.cx.cluster(self.at), self.deadline).await;
         unknown.iter().for_each(|why| self.dropped.gap("unknown kinds", why));
         let listed: HashSet<_> = lists.kinds.keys().map(|(version, kind)| (group(version), kind)).collect();
-        let rest = all.iter().filter(|it| !listed.contains(&(group(&it.api_version), &it.kind)));
-        rest.map(|it| (it.api_version.clone(), it.kind.clone())).collect()
+        let rest = all.iter().filter(|kind| !listed.contains(&(group(&kind.api_version), &kind.kind)));
+        rest.map(|kind| (kind.api_version.clone(), kind.kind.clone())).collect()
     }
 
     /// Collects the design's objects: from the run's `lists`, from those that failed, and of the `unrecorded` kinds. `with_shared`
     /// adds the objects of other designs that this one uses.
-    async fn list(&mut self, lists: &Lists, unrecorded: &[(String, String)], with_shared: bool) {
+    async fn list(&mut self, lists: &ClusterListings, unrecorded: &[(String, String)], with_shared: bool) {
         let Self { cx, inventory, at, deadline, ref mut dropped } = *self;
         let user = user_key(&cx.plan.design.id);
         let owns = (DESIGN_LABEL, cx.plan.design.id.as_str());
         let uses = (user.as_str(), "true");
         // The record names the namespaces of the objects, and what the credentials may not list is not theirs. It may lack some if a
         // Lease was lost. An undeploy has to know of copies too, since it would delete the Lease that records them.
-        let is_lost = matches!(inventory.past(at), Some(Past::Kinds(recorded)) if recorded.is_complete == Some(false));
-        let misses_copies = |record: &Record| record.has_copies && cx.plan.undeploys();
-        let is_enough = |record: &Record| !record.namespaces.is_empty() && !misses_copies(record);
+        let is_lost = matches!(inventory.design_history(at), Some(DesignHistory::Kinds(recorded)) if recorded.is_complete == Some(false));
+        let misses_copies = |record: &DeploymentRecord| record.has_copies && cx.plan.undeploys();
+        let is_enough = |record: &DeploymentRecord| !record.namespaces.is_empty() && !misses_copies(record);
         let is_scoped =
             cx.cluster(at).scope.get().is_some() || (!is_lost && cx.cluster(at).record.get().is_some_and(is_enough));
-        let judged = |kind: &(String, String), result: Result<bool, Unlisted>| match result {
-            Err(Unlisted::Forbidden(_)) if is_scoped && !lists.kinds.contains_key(kind) => Ok(true),
+        let judged = |kind: &(String, String), result: Result<bool, ListError>| match result {
+            Err(ListError::Forbidden(_)) if is_scoped && !lists.kinds.contains_key(kind) => Ok(true),
             result => result.map(|is_whole| is_whole || is_scoped),
         };
         let mut wanted = Vec::new();
         for (kind, result) in &lists.kinds {
             match result {
-                Err(Unlisted::Failed(_)) => wanted.push((kind, owns)),
+                Err(ListError::Failed(_)) => wanted.push((kind, owns)),
                 result => dropped.listed(&kind.1, &judged(kind, result.clone())),
             }
         }
@@ -248,9 +258,9 @@ impl Search<'_> {
                 dropped.objects.extend(list.kept);
                 list.of_all_namespaces
             });
-            if matches!(result, Err(Unlisted::Failed(_))) && lists.kinds.contains_key(kind) && cx.plan.prunes() {
+            if matches!(result, Err(ListError::Failed(_))) && lists.kinds.contains_key(kind) && cx.plan.prunes() {
                 let why = format!("objects of kind {} could not be listed and may need it; run again", kind.1);
-                cx.state.hold(at, Kept::not_attempted(KeepReason::RunIncomplete, why));
+                cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
             }
             dropped.listed(&kind.1, &judged(kind, result));
         }
@@ -266,8 +276,8 @@ fn is_left_over(cx: &Context, at: ClusterIx, object: Live<'_>) -> bool {
     // It was an ordinary object when it was listed, and the hook may have taken it over since.
     let has_name_of_hook = || {
         let mut hooks = cx.plan.hooks_of(at).map(|hook| &hook.object).filter(|hook| hook.head.kind == object.kind);
-        let is_there = |it| metadata.namespace.is_empty() || cx.plan.namespace_of(it) == metadata.namespace;
-        hooks.any(|it| it.head.metadata.name == metadata.name && is_there(it))
+        let is_there = |hook| metadata.namespace.is_empty() || cx.plan.namespace_of(hook) == metadata.namespace;
+        hooks.any(|hook| hook.head.metadata.name == metadata.name && is_there(hook))
     };
     !metadata.name.is_empty()
         && (object.is_labelled_by(instance) || is_recorded())

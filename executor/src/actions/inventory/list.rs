@@ -11,8 +11,8 @@ use crate::{
         client::discovery::{self, Absence},
         objects::{
             Cluster,
-            holdings::{self, Listed},
-            listing::{Kind, Unlisted},
+            holdings::{self, KindListing},
+            listing::{Kind, ListError},
         },
     },
     plan::relations::Relations,
@@ -48,20 +48,20 @@ impl Query<'_> {
     pub(in crate::actions) async fn served(
         &self,
         (api_version, kind): &(String, String),
-    ) -> Result<Option<Arc<Kind>>, Unlisted> {
+    ) -> Result<Option<Arc<Kind>>, ListError> {
         let Self { cluster, deadline, .. } = *self;
         let (api_version, resource) = match cluster.find(api_version, kind, Instant::now(), deadline).await {
             Ok(resource) => (api_version.clone(), resource),
             Err(discovery::Error::Unknown { .. }) => {
-                match cluster.absence(api_version, kind, deadline).await.map_err(Unlisted::Failed)? {
+                match cluster.absence(api_version, kind, deadline).await.map_err(ListError::Failed)? {
                     Absence::Elsewhere(version, resource) => (version, resource),
                     Absence::Proven => return Ok(None),
                 }
             }
             Err(discovery::Error::NoVersion) => {
-                return Err(Unlisted::Failed("no version of its group is served".into()));
+                return Err(ListError::Failed("no version of its group is served".into()));
             }
-            Err(discovery::Error::Failed(why)) => return Err(Unlisted::Failed(why)),
+            Err(discovery::Error::Failed(why)) => return Err(ListError::Failed(why)),
         };
         Ok(Some(Arc::new(Kind { api_version, kind: kind.clone(), resource })))
     }
@@ -72,15 +72,15 @@ impl Query<'_> {
         Kind { api_version, kind, resource }: &Kind,
         metadata_only: bool,
         keep: impl FnMut(&str) -> Option<T>,
-    ) -> Result<Listed<T>, Unlisted> {
+    ) -> Result<KindListing<T>, ListError> {
         let Self { cluster, label, namespaces, budget, deadline } = *self;
         let wanted =
-            holdings::Wanted { label, api_version, kind, resource: resource.clone(), namespaces, metadata_only };
+            holdings::ObjectQuery { label, api_version, kind, resource: resource.clone(), namespaces, metadata_only };
         holdings::objects(cluster, &wanted, budget, deadline, keep).await
     }
 
     /// Lists what a deletion has to know of the objects of a kind. A failure is tried once more, since a CRD may just have been deleted.
-    pub(super) async fn labelled(self, kind: &(String, String)) -> Result<Listed<Labelled>, Unlisted> {
+    pub(super) async fn labelled(self, kind: &(String, String)) -> Result<KindListing<Labelled>, ListError> {
         let list = || async {
             let Some(kind) = self.served(kind).await? else { return Ok(whole(Vec::new())) };
             let metadata_only = Relations::are_in_metadata(&kind.api_version, &kind.kind);
@@ -90,7 +90,7 @@ impl Query<'_> {
             .await
         };
         match list().await {
-            Err(Unlisted::Failed(_)) => list().await,
+            Err(ListError::Failed(_)) => list().await,
             listed => listed,
         }
     }
@@ -111,6 +111,6 @@ impl Labelled {
 }
 
 /// Returns a list that covers all namespaces.
-pub(super) fn whole<T>(kept: Vec<T>) -> Listed<T> {
-    Listed { kept, of_all_namespaces: true }
+pub(super) fn whole<T>(kept: Vec<T>) -> KindListing<T> {
+    KindListing { kept, of_all_namespaces: true }
 }

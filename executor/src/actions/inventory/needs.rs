@@ -5,23 +5,29 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
-use super::{Lists, list::Labelled, order::waves};
+use super::{ClusterListings, list::Labelled, order::waves};
 use crate::{
     actions::context::Context,
     plan::{kind::group, relations::is_custom, removal::OwnRights, target::ClusterIx},
     policy::{
-        deletion::{Decision, Found, Live},
+        deletion::{DeletionDecision, ExistingObject, Live},
         ownership::tracking::Tracking,
         resume::{Checkpoint, checkpoint},
     },
 };
 
 /// Records the `lists` of a cluster and its `left_overs`, before anything is deleted there.
-pub(super) async fn record(cx: &Context, at: ClusterIx, lists: &Lists, left_overs: &[Labelled], deadline: Instant) {
+pub(super) async fn record(
+    cx: &Context,
+    at: ClusterIx,
+    lists: &ClusterListings,
+    left_overs: &[Labelled],
+    deadline: Instant,
+) {
     let plan = &cx.plan;
     // Deleting the plan's objects destroys what the lists have shown of them.
     if !plan.dry_run && plan.undeploys() {
-        let listed = || checkpoint::Listed {
+        let listed = || checkpoint::InventoryCheckpoint {
             cluster: at.0.into(),
             origins: lists.origins.iter().cloned().collect(),
             uids: lists.seen.iter().map(|(step, seen)| (step.0, seen.uid.clone())).collect(),
@@ -53,7 +59,7 @@ pub(super) async fn record(cx: &Context, at: ClusterIx, lists: &Lists, left_over
 }
 
 /// Records whether runs with other default namespaces have made this same deployment.
-fn compare_copies(cx: &Context, at: ClusterIx, lists: &Lists, left_overs: &[Labelled]) {
+fn compare_copies(cx: &Context, at: ClusterIx, lists: &ClusterListings, left_overs: &[Labelled]) {
     // Only the cluster knows whether a custom kind is namespaced.
     let namespaces = cx.plan.steps.iter_enumerated().filter_map(|(ix, step)| match lists.seen.get(&ix) {
         Some(seen) => Some(seen.namespace.as_str()),
@@ -61,14 +67,14 @@ fn compare_copies(cx: &Context, at: ClusterIx, lists: &Lists, left_overs: &[Labe
     });
     let planned = lists.seen.values().filter_map(|seen| {
         let defaults = seen.tracking.as_ref()?.default_namespaces.clone();
-        Some(Found { namespace: &seen.namespace, defaults, is_planned: true, is_elsewhere: false })
+        Some(ExistingObject { namespace: &seen.namespace, defaults, is_planned: true, is_elsewhere: false })
     });
     let dropped = left_overs.iter().filter_map(|left| {
         let defaults = Tracking::of(&cx.plan.design.id, &left.metadata, &left.live().address())?.default_namespaces;
         let is_elsewhere = cx.state.planned_elsewhere(at, left.live()).is_some();
-        Some(Found { namespace: &left.metadata.namespace, defaults, is_planned: false, is_elsewhere })
+        Some(ExistingObject { namespace: &left.metadata.namespace, defaults, is_planned: false, is_elsewhere })
     });
-    let found: Vec<_> = planned.chain(dropped).filter(|it| !it.namespace.is_empty()).collect();
+    let found: Vec<_> = planned.chain(dropped).filter(|object| !object.namespace.is_empty()).collect();
     cx.state.compare_copies(at, &namespaces.collect(), &found);
 }
 
@@ -96,7 +102,7 @@ pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Lab
     let ordered = waves.into_iter().flat_map(|wave| wave.objects).collect::<Vec<_>>();
     let heads = cx.plan.objects_of(at).map(|object| &object.head);
     let containers: HashSet<_> =
-        heads.filter(|it| it.is_namespace() || it.is_definition()).map(|it| &it.metadata.name).collect();
+        heads.filter(|head| head.is_namespace() || head.is_crd()).map(|head| &head.metadata.name).collect();
     let has_crd = |object: Live<'_>| containers.contains(&format!("{}.{}", object.plural, group(object.api_version)));
     let goes_with_another = |object: Live<'_>| {
         // A finalizer may wait for the object's operator, which would be gone by then.
@@ -108,9 +114,9 @@ pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Lab
     while needed.replace(cx.state.needed(at)) != needed {
         for object in ordered.iter().map(|found| found.live()) {
             match judge.decide(object, None) {
-                Decision::Delete(_) if cx.plan.prunes() || !cx.plan.undeploys() => {}
-                Decision::Delete(_) if object.is_terminating() => judge.not_removed(object),
-                Decision::Delete(_) if !goes_with_another(object) => judge.not_pruned(object, has_crd(object)),
+                DeletionDecision::Delete(_) if cx.plan.prunes() || !cx.plan.undeploys() => {}
+                DeletionDecision::Delete(_) if object.is_terminating() => judge.not_removed(object),
+                DeletionDecision::Delete(_) if !goes_with_another(object) => judge.not_pruned(object, has_crd(object)),
                 decision => judge.record(object, &decision),
             }
         }

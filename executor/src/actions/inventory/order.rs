@@ -6,40 +6,41 @@ use std::{
 };
 
 use super::list::Labelled;
-use crate::plan::removal::{OwnRights, Phase};
+use crate::plan::removal::{DeletionPhase, OwnRights};
 
 /// Objects that are removed at the same time.
 pub(in crate::actions) struct Wave<'a> {
-    pub(in crate::actions) phase: Phase,
+    pub(in crate::actions) phase: DeletionPhase,
     pub(in crate::actions) objects: Vec<&'a Labelled>,
 }
 
-/// Groups objects of a design in the order of their removal: by [`Phase`], and dependents first. An object moves up to the phase of
+/// Groups objects of a design in the order of their removal: by [`DeletionPhase`], and dependents first. An object moves up to the phase of
 /// what it depends on, and to that of custom resources if it waits for an operator as they do.
 pub(in crate::actions) fn waves<'a>(
     design: &str,
     objects: impl Iterator<Item = &'a Labelled>,
     own: &OwnRights,
 ) -> Vec<Wave<'a>> {
-    let (objects, components): (Vec<_>, Vec<_>) = objects.map(|it| (it, it.live().component(design))).unzip();
+    let (objects, components): (Vec<_>, Vec<_>) =
+        objects.map(|object| (object, object.live().component(design))).unzip();
     let depths = depths(&components);
     let mut objects: Vec<_> = objects.into_iter().zip(&components).collect();
     objects.sort_by_key(|(_, (component, _))| depths[component.as_str()]);
     let mut waves = BTreeMap::<_, Vec<_>>::new();
-    let mut phases = HashMap::<&str, Phase>::new();
+    let mut phases = HashMap::<&str, DeletionPhase>::new();
     for (found, (component, depends_on)) in objects {
-        let mut phase = Phase::of(found.live().to_remove(), &found.relations, own);
-        let has_operator = found.metadata.finalizers.iter().any(|it| !it.contains("kubernetes.io/"));
+        let mut phase = DeletionPhase::of(found.live().to_remove(), &found.relations, own);
+        let has_operator = found.metadata.finalizers.iter().any(|finalizer| !finalizer.contains("kubernetes.io/"));
         // A claim also waits for its pods.
-        if has_operator && phase < Phase::Containers && !found.kind.kind.starts_with("PersistentVolume") {
-            phase = phase.min(Phase::Custom);
+        if has_operator && phase < DeletionPhase::Containers && !found.kind.kind.starts_with("PersistentVolume") {
+            phase = phase.min(DeletionPhase::Custom);
         }
         if !found.live().has_contents() {
             phase =
                 depends_on.iter().filter_map(|id| phases.get(id.as_str())).fold(phase, |own, other| own.min(*other));
         }
         phases.entry(component).and_modify(|known| *known = phase.min(*known)).or_insert(phase);
-        let depth = if phase == Phase::OwnRights { 0 } else { depths[component.as_str()] };
+        let depth = if phase == DeletionPhase::OwnRights { 0 } else { depths[component.as_str()] };
         waves.entry((phase, Reverse(depth))).or_default().push(found);
     }
     waves.into_iter().map(|((phase, _), objects)| Wave { phase, objects }).collect()
@@ -91,8 +92,9 @@ mod tests {
     }
 
     fn order(objects: &[Labelled]) -> Vec<String> {
-        let names =
-            |wave: Wave<'_>| wave.objects.iter().map(|it| it.metadata.name.as_str()).collect::<Vec<_>>().join(" ");
+        let names = |wave: Wave<'_>| {
+            wave.objects.iter().map(|object| object.metadata.name.as_str()).collect::<Vec<_>>().join(" ")
+        };
         waves("design", objects.iter(), &OwnRights::default()).into_iter().map(names).collect()
     }
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::list::Labelled;
 use crate::{
     actions::context::Context,
-    kubernetes::objects::{Change, apply::Applied, listing::Kind},
+    kubernetes::objects::{Change, apply::AppliedObject, listing::Kind},
     plan::{
         self, kind,
         target::{ClusterIx, StepIx},
@@ -21,12 +21,12 @@ use crate::{
         proof::{DESIGN_VERSION, Stamp, TRACKING, Wanted, prove},
         readiness,
     },
-    wire::definition,
+    wire::crd,
 };
 
 /// One of the plan's objects, as listed.
 #[derive(Default)]
-pub(in crate::actions) struct Seen {
+pub(in crate::actions) struct InventoryObject {
     /// Whether applying its manifest would change nothing, whatever its tracking annotation is.
     pub(in crate::actions) is_proven: bool,
     pub(super) namespace: String,
@@ -44,7 +44,7 @@ pub(in crate::actions) struct Seen {
     pub(in crate::actions) labelled: Option<Box<Labelled>>,
     pub(in crate::actions) signs: Signs,
     /// Its kinds and conditions, if it is a CRD.
-    pub(in crate::actions) crd: Option<Box<definition::New>>,
+    pub(in crate::actions) crd: Option<Box<crd::New>>,
 }
 
 /// What an object looked like before the write, as far as the write depends on it.
@@ -73,21 +73,21 @@ pub(super) struct Prover<'a> {
     pub(super) hashed: HashMap<StepIx, OnceLock<Option<Stamp>>>,
 }
 
-impl Seen {
+impl InventoryObject {
     /// Returns the object, if it was kept.
     pub(in crate::actions) fn object(&self) -> Option<Value> {
         serde_json::from_slice(&self.body).ok()
     }
 
     /// Returns the result for an object that is left as it is.
-    pub(in crate::actions) fn as_applied(&self) -> Applied {
-        Applied {
+    pub(in crate::actions) fn as_applied(&self) -> AppliedObject {
+        AppliedObject {
             change: Change::Unchanged,
             namespace: self.namespace.clone(),
             uid: self.uid.clone(),
             resource_version: self.resource_version.clone(),
             body: self.body.clone(),
-            ..Applied::default()
+            ..AppliedObject::default()
         }
     }
 }
@@ -97,7 +97,7 @@ impl Signs {
     pub(in crate::actions) fn of(manifest: &[u8], live: &Value, manager: &str, is_proven: bool) -> Self {
         Self {
             is_paused: fields::is_paused(live),
-            is_create_only: !is_proven && fields::create_only_mark(live).is_some(),
+            is_create_only: !is_proven && fields::create_only_marker(live).is_some(),
             is_terminating: !live["metadata"]["deletionTimestamp"].is_null(),
             needs_adjusting: !is_proven && fields::needs_adjusting(manifest, live),
             content: (!is_proven).then(|| (fields::content(live), fields::applied_content(live, manager))),
@@ -107,7 +107,7 @@ impl Signs {
 
 impl Prover<'_> {
     /// Returns a step's manifest as it is compared with an object, whose schemas may be hashed.
-    pub(super) fn stamp(&self, (step, planned): (StepIx, &plan::Direct), is_hashed: bool) -> Option<&Stamp> {
+    pub(super) fn stamp(&self, (step, planned): (StepIx, &plan::DirectObject), is_hashed: bool) -> Option<&Stamp> {
         let whole = self.cx.manifests.stamp(step, planned);
         if is_hashed { self.hashed.get(&step)?.get_or_init(|| whole?.with_hashed_schemas()).as_ref() } else { whole }
     }
@@ -115,16 +115,16 @@ impl Prover<'_> {
     /// Completes `seen`, which has the identity of the `listed` object. The object itself is kept if it is needed and `has_memory`.
     pub(super) fn check(
         &self,
-        step: (StepIx, &plan::Direct),
+        step: (StepIx, &plan::DirectObject),
         (mut listed, is_hashed): (Value, bool),
-        seen: Seen,
+        seen: InventoryObject,
         has_memory: impl FnOnce() -> bool,
-    ) -> Seen {
+    ) -> InventoryObject {
         let Self { cx, kind: Kind { api_version, kind, resource }, .. } = self;
         let planned = step.1;
         let is_proven = self.stamp(step, is_hashed).is_some_and(|stamp| self.proves(stamp, planned, &listed));
-        let is_crd = kind::is_definition(api_version, kind);
-        let mut seen = Seen {
+        let is_crd = kind::is_crd(api_version, kind);
+        let mut seen = InventoryObject {
             is_proven,
             design_version: listed["metadata"]["annotations"][DESIGN_VERSION]
                 .as_str()
@@ -132,7 +132,7 @@ impl Prover<'_> {
                 .map(Box::from),
             observed: if self.observes { cx.token(planned, Some(&listed)) } else { String::new() },
             signs: Signs::of(&planned.manifest, &listed, &cx.manager, is_proven),
-            crd: is_crd.then(|| definition::New::deserialize(&listed).ok()).flatten().map(Box::new),
+            crd: is_crd.then(|| crd::New::deserialize(&listed).ok()).flatten().map(Box::new),
             ..seen
         };
         let is_awaited = cx.plan.options.wait_until_ready && (resource.has_status || readiness::is_custom(api_version));
@@ -148,7 +148,7 @@ impl Prover<'_> {
         seen
     }
 
-    fn proves(&self, stamp: &Stamp, planned: &plan::Direct, listed: &Value) -> bool {
+    fn proves(&self, stamp: &Stamp, planned: &plan::DirectObject, listed: &Value) -> bool {
         let Self { cx, kind: Kind { api_version, kind, .. }, schema, .. } = self;
         let needs_migration = managers::former(listed, &cx.manager).next().is_some()
             || cx.taken(&planned.head).is_in(listed)
@@ -162,11 +162,11 @@ impl Prover<'_> {
     }
 
     /// Returns a manifest as it is adjusted to the listed object.
-    fn as_it_would_be_sent(&self, planned: &plan::Direct, manifest: Bytes, listed: &Value) -> Bytes {
+    fn as_it_would_be_sent(&self, planned: &plan::DirectObject, manifest: Bytes, listed: &Value) -> Bytes {
         let mut ignored = Policy::of(&planned.manifest).ignored;
         let is_scaled = self.cx.manifests.has_autoscaler(planned, self.at);
         let adjustable = Some(&manifest).filter(|_| is_scaled || !ignored.is_empty());
-        let Some(mut adjusted) = adjustable.and_then(|it| serde_json::from_slice::<Value>(it).ok()) else {
+        let Some(mut adjusted) = adjustable.and_then(|json| serde_json::from_slice::<Value>(json).ok()) else {
             return manifest;
         };
         ignored.extend((is_scaled && adjusted["spec"]["replicas"].is_null()).then(fields::replicas));

@@ -8,7 +8,7 @@ use crate::{
     actions::context::Context,
     kubernetes::{
         client::discovery::Resource,
-        objects::object::{self, Found},
+        objects::object::{self, ReadResult},
     },
     plan::{Work, target::ClusterIx},
 };
@@ -28,7 +28,7 @@ impl Inventory {
                 };
                 let read = async move {
                     if self.seen(cx, (ix, at), deadline).await.is_none()
-                        && let Ok(Found::There(found)) =
+                        && let Ok(ReadResult::There(found)) =
                             object::read(cluster, &cx.subject(secret, cluster), resource, "application/json", deadline)
                                 .await
                     {

@@ -11,7 +11,7 @@ use std::{
 use tokio::sync::OnceCell;
 
 use crate::{
-    actions::{inventory::deadline_of, task::Task},
+    actions::{inventory::deadline_of, task::ObjectTask},
     kubernetes::objects::listing::{self, Kind},
     plan::{kind::group, target::ClusterIx},
 };
@@ -26,15 +26,15 @@ const GATHER: Duration = Duration::from_millis(1);
 /// A cluster, an apiVersion, a kind and a namespace.
 type Collection = (ClusterIx, [String; 3]);
 /// The names in a collection, or `None` if each object has to be read.
-type Names = Arc<OnceCell<Option<HashSet<String>>>>;
+type CollectionNamesCell = Arc<OnceCell<Option<HashSet<String>>>>;
 
 /// The next list of each collection; `None` once one has failed or was too long.
 #[derive(Default)]
-pub(super) struct Lists(Mutex<HashMap<Collection, Option<Names>>>);
+pub(super) struct NameListCache(Mutex<HashMap<Collection, Option<CollectionNamesCell>>>);
 
-impl Lists {
+impl NameListCache {
     /// Reports whether the object is known not to exist.
-    pub(super) async fn lack(&self, task: &Task<'_>) -> bool {
+    pub(super) async fn lack(&self, task: &ObjectTask<'_>) -> bool {
         let subject = &task.subject;
         let group = group(task.subject.api_version);
         // Aggregated API servers, and proxies for tenants, may leave out of a list what they would let the caller read.
@@ -43,16 +43,22 @@ impl Lists {
             return false;
         }
         let collection = (task.at, [subject.api_version, subject.kind, subject.namespace].map(String::from));
-        let next = self.next().entry(collection.clone()).or_insert_with(|| Some(Names::default())).clone();
+        let next =
+            self.next().entry(collection.clone()).or_insert_with(|| Some(CollectionNamesCell::default())).clone();
         let Some(next) = next else { return false };
         let names = next.get_or_init(|| Box::pin(self.list(task, collection, &next))).await;
         names.as_ref().is_some_and(|all| !all.contains(subject.name))
     }
 
-    async fn list(&self, task: &Task<'_>, collection: Collection, shared: &Names) -> Option<HashSet<String>> {
+    async fn list(
+        &self,
+        task: &ObjectTask<'_>,
+        collection: Collection,
+        shared: &CollectionNamesCell,
+    ) -> Option<HashSet<String>> {
         tokio::time::sleep(GATHER).await;
-        *self.next().get_mut(&collection)?.as_mut()? = Names::default();
-        let reads = Some(Arc::strong_count(shared)).filter(|it| *it >= MANY)?;
+        *self.next().get_mut(&collection)?.as_mut()? = CollectionNamesCell::default();
+        let reads = Some(Arc::strong_count(shared)).filter(|count| *count >= MANY)?;
         let [api_version, kind, namespace] = collection.1.clone();
         let kind = Kind { api_version, kind, resource: task.resource.clone() };
         let names = listing::names(task.cluster, &kind, &namespace, deadline_of(task.order)).await;
@@ -62,7 +68,7 @@ impl Lists {
         names
     }
 
-    fn next(&self) -> MutexGuard<'_, HashMap<Collection, Option<Names>>> {
+    fn next(&self) -> MutexGuard<'_, HashMap<Collection, Option<CollectionNamesCell>>> {
         self.0.lock().expect("nothing panics while it holds the lock")
     }
 }

@@ -4,18 +4,18 @@ use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
 
-use super::{Before, read_value, refused};
+use super::{RollbackSnapshot, read_value, refused};
 use crate::{
     actions::{
-        Attempt,
+        AttemptResult,
         apply::crd,
-        task::{Task, done},
+        task::{ObjectTask, done},
         wait,
     },
     kubernetes::objects::{
         Change,
-        apply::{self, Applied, Patch},
-        metadata::Records,
+        apply::{self, AppliedObject, Patch},
+        metadata::MetadataPatcher,
     },
     mask::Secrets,
     policy::{
@@ -41,7 +41,7 @@ const NAMED: usize = 5;
 const OWNERS_STAY: &str = "its fields have their former values, but some that others owned still belong to the design";
 
 /// `former` is the object before the run, in the version in which the design had applied it.
-pub(super) async fn object(task: &Task<'_>, before: &Before, former: &Value) -> Attempt {
+pub(super) async fn object(task: &ObjectTask<'_>, before: &RollbackSnapshot, former: &Value) -> AttemptResult {
     let mut warnings = Vec::new();
     match try_restore(task, before, former, &mut warnings).await {
         Ok(Some(applied)) => {
@@ -50,17 +50,17 @@ pub(super) async fn object(task: &Task<'_>, before: &Before, former: &Value) -> 
                 warnings.extend(wait::stuck_pod(task, &applied).await);
             }
             let subject = Subject { api_version: version(task, former), ..task.subject.clone() };
-            Attempt::new(Ok(done(&subject, applied, Evidence::Written)), 1, warnings)
+            AttemptResult::new(Ok(done(&subject, applied, Evidence::Written)), 1, warnings)
         }
-        Ok(None) => Attempt::nothing_to_revert(),
-        Err(verdict) => Attempt::new(Err(verdict), 1, warnings),
+        Ok(None) => AttemptResult::nothing_to_revert(),
+        Err(verdict) => AttemptResult::new(Err(verdict), 1, warnings),
     }
 }
 
 /// Fails if the object cannot be restored, and changes nothing.
-pub(super) async fn check(task: &Task<'_>, former: &Value) -> Result<(), Verdict> {
+pub(super) async fn check(task: &ObjectTask<'_>, former: &Value) -> Result<(), Verdict> {
     let Some(Restoration { patch, .. }) = prepare(task, former).await? else { return Ok(()) };
-    match apply::try_out(task.cluster, &patch, task.order.answer_deadline).await {
+    match apply::try_out(task.cluster, &patch, task.order.response_deadline).await {
         Ok(()) => Ok(()),
         Err(verdict) => match verdict.failure().reason {
             // A repair may still succeed, and a webhook may answer again once its own workload is restored.
@@ -79,8 +79,8 @@ struct Restoration<'a> {
 }
 
 /// Reads the object, and returns `None` if nobody has written it since it was `former`.
-async fn prepare<'a>(task: &'a Task<'_>, former: &'a Value) -> Result<Option<Restoration<'a>>, Verdict> {
-    let Task { order, resource, .. } = task;
+async fn prepare<'a>(task: &'a ObjectTask<'_>, former: &'a Value) -> Result<Option<Restoration<'a>>, Verdict> {
+    let ObjectTask { order, resource, .. } = task;
     let subject = Subject { api_version: version(task, former), ..task.subject.clone() };
     let name = classify::name(&subject);
     let found = read_value(task, &subject).await?.ok_or_else(|| gone(&subject))?;
@@ -94,7 +94,7 @@ async fn prepare<'a>(task: &'a Task<'_>, former: &'a Value) -> Result<Option<Res
     if fields::is_paused(&found) {
         return Err(refused(Reason::Cancelled, format!("{name} was paused during the run")));
     }
-    if task.object.head.is_definition()
+    if task.object.head.is_crd()
         && let Some(loss) = Box::pin(crd::loss(task, Replacement { live: &found, target: former })).await
     {
         let text = capped(&format!("{name} stays, since the former CRD may destroy data: {loss}"));
@@ -118,7 +118,7 @@ async fn prepare<'a>(task: &'a Task<'_>, former: &'a Value) -> Result<Option<Res
     Ok(Some(Restoration { former, found, patch }))
 }
 
-fn with_changes_of_others(task: &Task<'_>, former: &Value, found: &Value) -> Value {
+fn with_changes_of_others(task: &ObjectTask<'_>, former: &Value, found: &Value) -> Value {
     let planned = serde_json::from_slice(&task.object.manifest).unwrap_or_default();
     revert::with_changes_of_others(former, &planned, found, &task.cx.manager)
 }
@@ -135,16 +135,16 @@ fn without_advice(verdict: Verdict) -> Verdict {
 }
 
 async fn try_restore(
-    task: &Task<'_>,
-    before: &Before,
+    task: &ObjectTask<'_>,
+    before: &RollbackSnapshot,
     former: &Value,
     warnings: &mut Vec<String>,
-) -> Result<Option<Applied>, Verdict> {
-    let Task { cluster, order, .. } = task;
+) -> Result<Option<AppliedObject>, Verdict> {
+    let ObjectTask { cluster, order, .. } = task;
     let Some(Restoration { ref former, found, patch }) = prepare(task, former).await? else { return Ok(None) };
     let patch = Patch { known_version: found["metadata"]["resourceVersion"].as_str(), ..patch };
     let subject = &patch.subject;
-    let mut outcome = apply::apply(cluster, &patch, order.answer_deadline).await;
+    let mut outcome = apply::apply(cluster, &patch, order.response_deadline).await;
     warnings.append(&mut outcome.warnings);
     let (change, applied) = match outcome.result {
         Ok(applied) => (applied.change, serde_json::from_slice(&applied.body).unwrap_or_default()),
@@ -155,7 +155,7 @@ async fn try_restore(
     };
     let (mut now, mut is_repaired) = repair(task, subject, (former, &found), applied).await?;
     // The version that the run wrote may have fields which the former one does not show.
-    if let Some(seen) = before.in_planned_version.as_ref().and_then(|it| serde_json::from_slice(it).ok()) {
+    if let Some(seen) = before.in_planned_version.as_ref().and_then(|json| serde_json::from_slice(json).ok()) {
         let other = read_value(task, &task.subject).await?.ok_or_else(|| gone(subject))?;
         let seen = with_changes_of_others(task, &seen, &other);
         is_repaired |= repair(task, &task.subject, (&seen, &other), other.clone()).await?.1;
@@ -165,11 +165,18 @@ async fn try_restore(
     warnings.extend(owners.is_none().then(|| OWNERS_STAY.into()));
     let Metadata { namespace, uid, resource_version, .. } = Metadata::of(&now);
     let change = if is_repaired || owners == Some(true) { Change::Configured } else { change };
-    Ok(Some(Applied { change, namespace, uid, resource_version, body: now.to_string().into(), ..Applied::default() }))
+    Ok(Some(AppliedObject {
+        change,
+        namespace,
+        uid,
+        resource_version,
+        body: now.to_string().into(),
+        ..AppliedObject::default()
+    }))
 }
 
 /// Returns the manifest that brings back the fields which the design had applied, or which the run took from others.
-fn former_manifest(task: &Task<'_>, former: &Value, found: &Value) -> Value {
+fn former_manifest(task: &ObjectTask<'_>, former: &Value, found: &Value) -> Value {
     let manager = &task.cx.manager;
     // If the run has migrated the object, the fields of its former managers have to come back too.
     let merged = managers::merged(former, manager).filter(|_| managers::former(found, manager).next().is_none());
@@ -188,12 +195,12 @@ fn former_manifest(task: &Task<'_>, former: &Value, found: &Value) -> Value {
 /// Writes what the apply could not, and returns the object and whether that was necessary. Fails if the object then still
 /// differs from what it was.
 async fn repair(
-    task: &Task<'_>,
+    task: &ObjectTask<'_>,
     subject: &Subject<'_>,
     (former, found): (&Value, &Value),
     mut now: Value,
 ) -> Result<(Value, bool), Verdict> {
-    let records = Records { subject, ..task.records() };
+    let records = MetadataPatcher { subject, ..task.records() };
     let mut is_repaired = false;
     for _ in 0..TRIES {
         let target = revert::target(former, found, &now, &is_of_a_design);
@@ -228,7 +235,7 @@ async fn repair(
 
 /// Sets the managed fields as they were before the run. Returns whether that took a write; `None` if it failed.
 async fn restore_owners(
-    task: &Task<'_>,
+    task: &ObjectTask<'_>,
     patch: &Patch<'_>,
     (former, found): (&Value, &Value),
     mut now: Value,
@@ -236,7 +243,7 @@ async fn restore_owners(
     for _ in 0..TRIES {
         let Some(owners) = revert::owners(former, found, &now, &task.cx.manager) else { return Some(false) };
         let version = now["metadata"]["resourceVersion"].as_str().unwrap_or_default();
-        if apply::set_owners(task.cluster, patch, &owners, version, task.order.answer_deadline).await {
+        if apply::set_owners(task.cluster, patch, &owners, version, task.order.response_deadline).await {
             return Some(true);
         }
         now = read_value(task, &patch.subject).await.ok()??;
@@ -244,6 +251,6 @@ async fn restore_owners(
     None
 }
 
-fn version<'a>(task: &Task<'a>, object: &'a Value) -> &'a str {
+fn version<'a>(task: &ObjectTask<'a>, object: &'a Value) -> &'a str {
     object["apiVersion"].as_str().unwrap_or(task.subject.api_version)
 }

@@ -14,7 +14,7 @@ use tracing::{Instrument as _, Span};
 
 use super::{
     refuse, revision,
-    service::{Answers, caller},
+    service::{ResponseStream, caller},
 };
 use crate::engine::{Engine, permits::ClusterPermit};
 
@@ -34,7 +34,7 @@ pub(crate) struct Deployments {
 }
 
 /// Returns the messages about one cluster.
-type Read<T> =
+type ClusterReadFn<T> =
     for<'a> fn(&'a Engine, Option<&'a Identity>, &'a ClusterPermit, &'a v1::DeploymentFilter) -> BoxFuture<'a, Vec<T>>;
 
 impl Deployments {
@@ -48,12 +48,12 @@ impl Deployments {
             .max_decoding_message_size(max_message_bytes)
     }
 
-    async fn answer<T: Send + 'static>(
+    async fn respond<T: Send + 'static>(
         &self,
         caller: Option<Arc<Identity>>,
         filter: v1::DeploymentFilter,
-        read: Read<T>,
-    ) -> Result<Response<Answers<T>>, Status> {
+        read: ClusterReadFn<T>,
+    ) -> Result<Response<ResponseStream<T>>, Status> {
         check(&filter)?;
         let clusters = self.engine.may_read_clusters(caller.as_deref(), &filter.clusters).await?;
         let call = Arc::new((self.clone(), caller, filter));
@@ -95,9 +95,9 @@ fn check(
 
 #[tonic::async_trait]
 impl DeploymentService for Deployments {
-    type ListDeploymentsStream = Answers<v1::ListDeploymentsResponse>;
-    type GetStatusStream = Answers<v1::GetStatusResponse>;
-    type GetRevisionStream = Answers<v1::GetRevisionResponse>;
+    type ListDeploymentsStream = ResponseStream<v1::ListDeploymentsResponse>;
+    type GetStatusStream = ResponseStream<v1::GetStatusResponse>;
+    type GetRevisionStream = ResponseStream<v1::GetRevisionResponse>;
 
     async fn get_revision(
         &self,
@@ -106,8 +106,8 @@ impl DeploymentService for Deployments {
         let caller = caller(&self.engine, &request)?;
         let _place = self.places.acquire().await;
         let share = self.engine.budget.share(self.max_plan_bytes);
-        let answers = revision::get(&self.engine, caller.as_deref(), request.into_inner(), share).await?;
-        Ok(Response::new(answers))
+        let responses = revision::get(&self.engine, caller.as_deref(), request.into_inner(), share).await?;
+        Ok(Response::new(responses))
     }
 
     async fn list_deployments(
@@ -116,7 +116,7 @@ impl DeploymentService for Deployments {
     ) -> Result<Response<Self::ListDeploymentsStream>, Status> {
         let caller = caller(&self.engine, &request)?;
         let filter = request.into_inner().filter.unwrap_or_default();
-        self.answer(caller, filter, |engine, caller, cluster, filter| {
+        self.respond(caller, filter, |engine, caller, cluster, filter| {
             engine.deployments(caller, cluster, filter).boxed()
         })
         .await
@@ -131,7 +131,7 @@ impl DeploymentService for Deployments {
         if filter.name.is_empty() {
             return Err(refuse::request("filter.name", "name the deployment, or give the id of its design"));
         }
-        self.answer(caller, filter, |engine, caller, cluster, filter| engine.status(caller, cluster, filter).boxed())
+        self.respond(caller, filter, |engine, caller, cluster, filter| engine.status(caller, cluster, filter).boxed())
             .await
     }
 }

@@ -25,10 +25,10 @@ use crate::{
     engine::{
         Engine,
         deployments::{Extent, Loaded},
-        intake::{self, Accepted, Intake, Outlook, revisions::Revisions},
+        intake::{self, Accepted, Intake, Outlook, revisions::RevisionIntake},
     },
     in_use::InUse,
-    kubernetes::{client::access::Source, objects::revisions::Content},
+    kubernetes::{client::access::AccessSource, objects::revisions::RevisionContent},
 };
 
 /// Time that a stream may be silent before its plan is complete. Long enough for a person who types.
@@ -65,7 +65,7 @@ struct Receiving<'a> {
 
 impl Receiving<'_> {
     /// Returns how long its stream may be silent at the moment. The streams of one caller do not shorten that for another.
-    fn patience(&self) -> Duration {
+    fn idle_timeout(&self) -> Duration {
         let all = self.number.load(Ordering::Relaxed);
         let is_crowded = match &self.of_caller {
             Some(own) => MOST_OF_CALLER - own.semaphore().available_permits() >= CROWD || all >= MOST / 2,
@@ -139,10 +139,10 @@ impl Incoming {
         caller: Option<&Identity>,
         mut requests: Streaming<KeptStartRolloutRequest>,
         waiting: Option<Received>,
-    ) -> Result<intake::rollout::Request, Status> {
+    ) -> Result<intake::rollout::PartialRolloutRequest, Status> {
         let place = self.enter(caller)?;
         let end = Instant::now() + self.timeout;
-        let mut request = intake::rollout::Request::new(self.engine.budget.clone(), self.max_plan_bytes);
+        let mut request = intake::rollout::PartialRolloutRequest::new(self.engine.budget.clone(), self.max_plan_bytes);
         while let Some(message) = self.next(&place, &mut requests, end, None).await? {
             waiting.iter().for_each(Received::taken_out);
             request.take(message).map_err(|error| refuse::intake(&error))?;
@@ -193,7 +193,7 @@ impl Incoming {
         mut intake: Intake,
     ) -> Result<Accepted, Status> {
         let refuse = |error: intake::Error| refuse::intake(&error);
-        let mut revisions = Revisions::new(stored).map_err(refuse)?;
+        let mut revisions = RevisionIntake::new(stored).map_err(refuse)?;
         let sources = stored.revisions.iter().map(|revision| intake.source_of_revision(stored, revision));
         let sources = sources.collect::<Result<Vec<_>, _>>().map_err(refuse)?;
         let mut reads = Vec::new();
@@ -211,7 +211,7 @@ impl Incoming {
     async fn read_revision(
         &self,
         caller: Option<&Identity>,
-        cluster: (&String, &Source),
+        cluster: (&String, &AccessSource),
         revision: &v1::StoredRevision,
     ) -> Result<Loaded, Status> {
         self.engine.revision(caller, cluster, revision, Extent::All).await?.map_err(refuse::revision)
@@ -245,11 +245,11 @@ impl Incoming {
             if deadline.is_some_and(|deadline| deadline <= now) {
                 return Err(refuse::late("the plan is incomplete and nothing was started"));
             }
-            let patience = place.patience();
+            let idle_timeout = place.idle_timeout();
             let late = if now >= end {
                 format!("it was not received within {:?} (--plan-timeout)", self.timeout)
-            } else if now >= since + patience {
-                format!("no message was received for {} s", patience.as_secs())
+            } else if now >= since + idle_timeout {
+                format!("no message was received for {} s", idle_timeout.as_secs())
             } else {
                 continue;
             };
@@ -263,7 +263,7 @@ fn take_source(
     intake: &mut Intake,
     revision: &v1::StoredRevision,
     Loaded { digest, content, source }: Loaded,
-) -> Result<(String, Content), intake::Error> {
+) -> Result<(String, RevisionContent), intake::Error> {
     if let Some(source) = source {
         intake.take(Some(Part::Source(v1::PlanSource { clusters: revision.clusters.clone(), ..source })))?;
     }

@@ -4,7 +4,7 @@ use switchyard_service::status::{self, Reason, refusal};
 use tonic::Status;
 
 use crate::{
-    engine::{self, feed::End, intake},
+    engine::{self, feed::FeedEnd, intake},
     store,
 };
 
@@ -21,18 +21,18 @@ impl From<store::Error> for Status {
 }
 
 /// Returns how a stream of a run's events ends.
-pub(crate) fn ended(run_id: &str, end: End) -> Result<(), Status> {
+pub(crate) fn ended(run_id: &str, end: FeedEnd) -> Result<(), Status> {
     Err(match end {
-        End::Complete => return Ok(()),
-        End::Broken => broken_run(run_id),
-        End::Elsewhere => {
+        FeedEnd::Complete => return Ok(()),
+        FeedEnd::Broken => broken_run(run_id),
+        FeedEnd::Elsewhere => {
             let text = format!("this executor is shutting down; run {run_id} goes on, use WatchRun to read it");
             let refusal = refusal(Reason::ShuttingDown, text).metadata("run_id", run_id);
             refusal.retry_after(std::time::Duration::from_secs(1)).into_status()
         }
-        End::UnknownRun => unknown_run(run_id),
-        End::UnknownSequence { after, last } => unknown_sequence(run_id, after, last),
-        End::Store(error) => error.into(),
+        FeedEnd::UnknownRun => unknown_run(run_id),
+        FeedEnd::UnknownSequence { after, last } => unknown_sequence(run_id, after, last),
+        FeedEnd::Store(error) => error.into(),
     })
 }
 

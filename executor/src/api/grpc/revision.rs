@@ -9,7 +9,7 @@ use switchyard_proto::{
 use switchyard_service::{auth::Identity, budget::Share, status::internal};
 use tonic::Status;
 
-use super::{refuse, service::Answers};
+use super::{refuse, service::ResponseStream};
 use crate::{
     engine::{
         Engine,
@@ -25,7 +25,7 @@ pub(super) async fn get(
     caller: Option<&Identity>,
     GetRevisionRequest { revision, show_secrets, without_objects }: GetRevisionRequest,
     share: Share,
-) -> Result<Answers<GetRevisionResponse>, Status> {
+) -> Result<ResponseStream<GetRevisionResponse>, Status> {
     let revision = revision.unwrap_or_default();
     let mut intake = Intake::new(share);
     let Ok((cluster, access)) = intake.source_of_revision(&v1::StoredPlan::default(), &revision) else {

@@ -18,11 +18,11 @@ use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
 use super::{
     incoming::Incoming,
     refuse,
-    service::{Answers, caller, revoked},
+    service::{ResponseStream, caller, revoked},
 };
 use crate::{
     engine::{Engine, Error, rollouts},
-    rollout::Order,
+    rollout::RolloutCommand,
     run::journal::fit::keep_within,
 };
 
@@ -31,14 +31,14 @@ const MOST_CLUSTERS: usize = 3 * 1024 * 1024;
 const MAX_REASON: usize = 256;
 
 /// Serves `switchyard.v1.RolloutService`.
-pub(crate) struct Rollouts {
+pub(crate) struct RolloutsApi {
     engine: Arc<Engine>,
     incoming: Arc<Incoming>,
     /// `None` without a store.
     stored: Option<Arc<rollouts::Rollouts>>,
 }
 
-impl Rollouts {
+impl RolloutsApi {
     pub(crate) fn server(
         engine: Arc<Engine>,
         stored: Option<Arc<rollouts::Rollouts>>,
@@ -59,7 +59,7 @@ impl Rollouts {
         &self,
         request: &Request<T>,
         id: &str,
-        order: Order,
+        order: RolloutCommand,
     ) -> Result<Option<v1::RolloutInfo>, Status> {
         let caller = caller(&self.engine, request)?;
         Ok(Some(self.stored()?.order(caller.as_deref(), id, order).await?))
@@ -67,8 +67,8 @@ impl Rollouts {
 }
 
 #[tonic::async_trait]
-impl RolloutService for Rollouts {
-    type WatchRolloutStream = Answers<v1::WatchRolloutResponse>;
+impl RolloutService for RolloutsApi {
+    type WatchRolloutStream = ResponseStream<v1::WatchRolloutResponse>;
 
     async fn start_rollout(
         &self,
@@ -165,7 +165,7 @@ impl RolloutService for Rollouts {
         request: Request<v1::ApproveRolloutRequest>,
     ) -> Result<Response<v1::ApproveRolloutResponse>, Status> {
         let v1::ApproveRolloutRequest { rollout_id, digest } = request.get_ref();
-        let order = Order::Approve { digest: digest.clone() };
+        let order = RolloutCommand::Approve { digest: digest.clone() };
         Ok(Response::new(v1::ApproveRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
     }
 
@@ -175,7 +175,7 @@ impl RolloutService for Rollouts {
     ) -> Result<Response<v1::PauseRolloutResponse>, Status> {
         let v1::PauseRolloutRequest { rollout_id, reason, interrupted } = request.get_ref();
         let reason = capped(reason, MAX_REASON);
-        let order = if *interrupted { Order::Interrupt { reason } } else { Order::Pause { reason } };
+        let order = if *interrupted { RolloutCommand::Interrupt { reason } } else { RolloutCommand::Pause { reason } };
         Ok(Response::new(v1::PauseRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
     }
 
@@ -189,7 +189,8 @@ impl RolloutService for Rollouts {
         if *only_interrupted && failed != v1::FailedClusters::Unspecified {
             return Err(refuse::request("failed", "must be unspecified if `only_interrupted` is set"));
         }
-        let order = if *only_interrupted { Order::ResumeIfInterrupted } else { Order::Resume(failed) };
+        let order =
+            if *only_interrupted { RolloutCommand::ResumeIfInterrupted } else { RolloutCommand::Resume(failed) };
         Ok(Response::new(v1::ResumeRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
     }
 
@@ -198,7 +199,7 @@ impl RolloutService for Rollouts {
         request: Request<v1::AbortRolloutRequest>,
     ) -> Result<Response<v1::AbortRolloutResponse>, Status> {
         let v1::AbortRolloutRequest { rollout_id, reason, keep } = request.get_ref();
-        let order = Order::Abort { reason: capped(reason, MAX_REASON), keeps: *keep };
+        let order = RolloutCommand::Abort { reason: capped(reason, MAX_REASON), keeps: *keep };
         Ok(Response::new(v1::AbortRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
     }
 }

@@ -24,14 +24,14 @@ use crate::{
     api::grpc::{
         incoming::Incoming,
         refuse,
-        session::{Session, hand_on},
+        session::{ExecuteSession, hand_on},
     },
-    engine::{Engine, preflight::Ahead, runs::Page},
+    engine::{Engine, preflight::EarlyPreflight, runs::RunPageRequest},
     run::journal::{BATCH, fit::MAX_LISTED},
 };
 
 /// Maximum number of event batches that wait for the transport. Further events stay in the run's journal.
-const ANSWERS: usize = 256 / BATCH;
+const MAX_QUEUED_BATCHES: usize = 256 / BATCH;
 
 /// Pause between two checks of the permissions that a stream relies on. Nearly all are answered from the cache.
 const RECHECK: Duration = Duration::from_millis(250);
@@ -78,7 +78,7 @@ const WITH_STORE: [&str; 5] = ["store", "stored_plan", "rollouts", "checks", "jo
 #[derive(Clone)]
 pub(crate) struct Executor {
     engine: Arc<Engine>,
-    ahead: Arc<Ahead>,
+    ahead: Arc<EarlyPreflight>,
     incoming: Arc<Incoming>,
     /// The tasks that serve streams.
     streams: TaskTracker,
@@ -86,13 +86,13 @@ pub(crate) struct Executor {
     capabilities: v1::ExecutorServiceGetCapabilitiesResponse,
 }
 
-pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Executor {
     /// Returns the service of an engine. The tasks that serve its streams are added to `streams`.
     pub(crate) fn server(
         engine: Arc<Engine>,
-        ahead: Arc<Ahead>,
+        ahead: Arc<EarlyPreflight>,
         (incoming, max_message_bytes): (Arc<Incoming>, usize),
         streams: TaskTracker,
     ) -> ExecutorServiceServer<Self> {
@@ -120,14 +120,14 @@ impl Executor {
     }
 
     /// Starts the session of an Execute or Compare call.
-    fn conduct(
+    fn start_session(
         &self,
         request: Request<Streaming<v1::ExecuteRequest>>,
         compares: bool,
-    ) -> Result<Response<Answers<Kept<v1::ExecuteResponse>>>, Status> {
+    ) -> Result<Response<ResponseStream<Kept<v1::ExecuteResponse>>>, Status> {
         let caller = caller(&self.engine, &request)?;
         // Answered before the first message is read: a client may wait for headers before it sends (case 108).
-        let (answers, batches) = mpsc::channel(ANSWERS);
+        let (responses, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
         let deadline = deadline(request.metadata());
         let unparented = request.extensions().get::<Unparented>().cloned();
         let waiting = request.extensions().get::<Received>().cloned();
@@ -136,30 +136,31 @@ impl Executor {
         let engine = self.engine.clone();
         let incoming = self.incoming.clone();
         let preflight = self.ahead.take(&engine, caller.clone());
-        let session = Session { engine, incoming, caller, credential, requests, waiting, answers, compares, deadline };
-        self.streams.spawn(session.conduct(preflight, unparented).in_current_span());
+        let session =
+            ExecuteSession { engine, incoming, caller, credential, requests, waiting, responses, compares, deadline };
+        self.streams.spawn(session.serve(preflight, unparented).in_current_span());
         Ok(Response::new(Box::pin(one_by_one(batches))))
     }
 }
 
 #[tonic::async_trait]
 impl ExecutorService for Executor {
-    type ExecuteStream = Answers<Kept<v1::ExecuteResponse>>;
+    type ExecuteStream = ResponseStream<Kept<v1::ExecuteResponse>>;
     type CompareStream = Self::ExecuteStream;
-    type WatchRunStream = Answers<KeptWatchRunResponse>;
+    type WatchRunStream = ResponseStream<KeptWatchRunResponse>;
 
     async fn execute(
         &self,
         request: Request<Streaming<v1::ExecuteRequest>>,
     ) -> Result<Response<Self::ExecuteStream>, Status> {
-        self.conduct(request, false)
+        self.start_session(request, false)
     }
 
     async fn compare(
         &self,
         request: Request<Streaming<v1::ExecuteRequest>>,
     ) -> Result<Response<Self::CompareStream>, Status> {
-        self.conduct(request, true)
+        self.start_session(request, true)
     }
 
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Self::WatchRunStream>, Status> {
@@ -171,18 +172,18 @@ impl ExecutorService for Executor {
         let feed = engine.watch(&permit, after_sequence).await;
         let feed =
             feed.map_err(|end| refuse::ended(&run_id, end).err().unwrap_or_else(|| refuse::unknown_run(&run_id)))?;
-        let (answers, batches) = mpsc::channel(ANSWERS);
+        let (responses, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
         let reading = async move {
             tokio::select! {
-                end = hand_on(feed, &answers) => match end {
+                end = hand_on(feed, &responses) => match end {
                     Some(Ok(())) => {}
-                    Some(Err(status)) => _ = answers.send(Err(status)).await,
+                    Some(Err(status)) => _ = responses.send(Err(status)).await,
                     None => tracing::warn!(run_id, "the client stopped reading; closing its WatchRun stream"),
                 },
                 status = revoked(&engine, caller.as_deref().zip(credential), &permit.permissions) => {
-                    answers.send(Err(status)).await.ok();
+                    responses.send(Err(status)).await.ok();
                 }
-                () = answers.closed() => {}
+                () = responses.closed() => {}
             }
         };
         self.streams.spawn(reading.in_current_span());
@@ -192,7 +193,7 @@ impl ExecutorService for Executor {
 
     async fn list_runs(&self, request: Request<v1::ListRunsRequest>) -> Result<Response<v1::ListRunsResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let page = Page::of(request.get_ref()).map_err(|(field, what)| refuse::request(field, what))?;
+        let page = RunPageRequest::of(request.get_ref()).map_err(|(field, what)| refuse::request(field, what))?;
         Ok(Response::new(self.engine.list(caller.as_deref(), &page).await?))
     }
 

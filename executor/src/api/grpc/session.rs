@@ -30,10 +30,10 @@ use crate::engine::{
 };
 
 /// Sender of the answers, in batches. Closed when the client has disconnected.
-pub(crate) type Answers = mpsc::Sender<Result<Vec<Kept<ExecuteResponse>>, Status>>;
+pub(crate) type ResponseSender = mpsc::Sender<Result<Vec<Kept<ExecuteResponse>>, Status>>;
 
 /// One Execute stream.
-pub(crate) struct Session {
+pub(crate) struct ExecuteSession {
     pub(crate) engine: Arc<Engine>,
     pub(crate) incoming: Arc<Incoming>,
     /// `None` without authentication.
@@ -42,18 +42,18 @@ pub(crate) struct Session {
     pub(crate) requests: Streaming<ExecuteRequest>,
     /// Received bytes of `requests` that have not been read yet.
     pub(crate) waiting: Option<Received>,
-    pub(crate) answers: Answers,
+    pub(crate) responses: ResponseSender,
     /// Whether the call is Compare.
     pub(crate) compares: bool,
     /// The caller's deadline.
     pub(crate) deadline: Option<Instant>,
 }
 
-impl Session {
+impl ExecuteSession {
     /// Serves the stream to its end. `unparented` is the call's span if the caller sent no trace context. The plan's is used then
     /// (S24), so that a plan piped from Plan to Execute is one trace.
-    pub(crate) async fn conduct(mut self, mut preflight: Preflight, unparented: Option<Unparented>) {
-        let gone = self.answers.clone();
+    pub(crate) async fn serve(mut self, mut preflight: Preflight, unparented: Option<Unparented>) {
+        let gone = self.responses.clone();
         let mut is_unparented = unparented.is_some();
         let span = unparented.map_or_else(Span::current, |Unparented(span)| span);
         // Called before the span is entered, because its parent cannot be changed after that.
@@ -85,7 +85,7 @@ impl Session {
     }
 
     async fn carry_out(self, received: Result<Accepted, Status>, preflight: Preflight) {
-        let Self { engine, caller, credential, requests, waiting, answers, compares, deadline, .. } = self;
+        let Self { engine, caller, credential, requests, waiting, responses, compares, deadline, .. } = self;
         let started = async {
             let received = received.and_then(|accepted| if compares { comparison(accepted) } else { Ok(accepted) });
             let accepted = received.inspect_err(|status| record_refusal(status, caller.as_deref()))?;
@@ -93,19 +93,19 @@ impl Session {
             if let Some((caller, credential)) = caller.as_deref().zip(credential) {
                 credential.check(caller).await?;
             }
-            let answers = answers.clone();
-            engine.start(accepted, preflight, move || answers.is_closed()).await.map_err(Status::from)
+            let responses = responses.clone();
+            engine.start(accepted, preflight, move || responses.is_closed()).await.map_err(Status::from)
         };
         let started = tokio::select! {
             started = started => started,
-            () = answers.closed() => {
+            () = responses.closed() => {
                 tracing::info!("{} before the run began; nothing was started", why_closed(&engine.shutdown));
                 return;
             }
         };
         let ended = match started {
             Ok(caller) => {
-                let followed = follow(caller, (requests, waiting), &answers, deadline, &engine).await;
+                let followed = follow(caller, (requests, waiting), &responses, deadline, &engine).await;
                 followed.inspect_err(|status| {
                     tracing::info!(code = ?status.code(), why = status.message(), "the stream of a run ended early");
                 })
@@ -113,7 +113,7 @@ impl Session {
             Err(status) => Err(status),
         };
         if let Err(status) = ended {
-            answers.send(Err(status)).await.ok();
+            responses.send(Err(status)).await.ok();
         }
     }
 }

@@ -8,8 +8,9 @@ use tower::ServiceExt;
 use tracing::{Instrument, field::Empty};
 
 use super::{
-    Adapter, CONNECT_TIMEOUT, Call, Error, answer,
+    Adapter, AdapterCall, CONNECT_TIMEOUT, Error,
     greeting::{Greeting, Peer},
+    response,
 };
 use crate::{clients::user_agent, mask::Unmasked};
 
@@ -58,7 +59,7 @@ impl Line {
         }
     }
 
-    pub(super) async fn dial(&mut self, adapter: &Adapter, call: &Call<'_>) -> Result<Channel, Error> {
+    pub(super) async fn dial(&mut self, adapter: &Adapter, call: &AdapterCall<'_>) -> Result<Channel, Error> {
         if let Some(channel) = &self.channel {
             return Ok(channel.clone());
         }
@@ -128,7 +129,7 @@ async fn connect(adapter: &Adapter, greeting: Greeting, deadline: Instant) -> Re
     let deadline = deadline.min(Instant::now() + CONNECT_TIMEOUT);
     match tokio::time::timeout_at(deadline, endpoint.connect_with_connector(connector)).await {
         Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(answer::why_no_connection(&error)),
-        Err(_) => Err(answer::no_answer()),
+        Ok(Err(error)) => Err(response::why_no_connection(&error)),
+        Err(_) => Err(response::no_response()),
     }
 }

@@ -39,18 +39,18 @@ impl Greeting {
     }
 
     /// Wraps a connection without watching it.
-    pub(super) fn unwatched<T: AsyncRead + AsyncWrite>(io: T) -> Watched<T> {
+    pub(super) fn unwatched<T: AsyncRead + AsyncWrite>(io: T) -> GreetingStream<T> {
         Self::default().watch_behind(vec![0; TO_TYPE], io)
     }
 
     /// Watches a connection until the kind of server is known.
-    pub(super) fn watch<T: AsyncRead + AsyncWrite>(self, io: T) -> Watched<T> {
+    pub(super) fn watch<T: AsyncRead + AsyncWrite>(self, io: T) -> GreetingStream<T> {
         self.watch_behind(Vec::with_capacity(TO_TYPE), io)
     }
 
-    fn watch_behind<T: AsyncRead + AsyncWrite>(self, begun: Vec<u8>, io: T) -> Watched<T> {
+    fn watch_behind<T: AsyncRead + AsyncWrite>(self, begun: Vec<u8>, io: T) -> GreetingStream<T> {
         let (reader, writer) = split(io);
-        join(Reader { io: reader, begun, greeting: self }, writer)
+        join(GreetingReader { io: reader, begun, greeting: self }, writer)
     }
 }
 
@@ -68,16 +68,16 @@ fn peer(begun: &[u8]) -> Peer {
 }
 
 /// Connection whose first bytes are inspected.
-pub(super) type Watched<T> = Join<Reader<ReadHalf<T>>, WriteHalf<T>>;
+pub(super) type GreetingStream<T> = Join<GreetingReader<ReadHalf<T>>, WriteHalf<T>>;
 
 /// Read half of such a connection.
-pub(super) struct Reader<T> {
+pub(super) struct GreetingReader<T> {
     io: T,
     begun: Vec<u8>,
     greeting: Greeting,
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Reader<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for GreetingReader<T> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let read = ready!(Pin::new(&mut self.io).poll_read(cx, buf));

@@ -28,7 +28,10 @@ pub(crate) fn component(declaration: &str) -> Result<String, serde_json::Error> 
     if let Some(namespace) = metadata["namespace"].as_str() {
         of_object.insert("namespace".into(), namespace.into());
     }
-    of_object.insert("labels".into(), metadata.get("labels").filter(|it| it.is_object()).cloned().unwrap_or(json!({})));
+    of_object.insert(
+        "labels".into(),
+        metadata.get("labels").filter(|labels| labels.is_object()).cloned().unwrap_or(json!({})),
+    );
     of_object.insert("annotations".into(), annotations.into());
     let component = json!({
         "apiVersion": "core.oam.dev/v1alpha1",
@@ -76,7 +79,8 @@ pub(crate) fn identity(declaration: &Value) -> (&str, &str, &str) {
 }
 
 fn model(declaration: &Value) -> (&str, &str) {
-    let of = |key: &str, path: &str| declaration[key].pointer(path).and_then(Value::as_str).filter(|it| !it.is_empty());
+    let of =
+        |key: &str, path: &str| declaration[key].pointer(path).and_then(Value::as_str).filter(|text| !text.is_empty());
     let either = |path: &str| of("model", path).or_else(|| of("modelReference", path)).unwrap_or_default();
     (either("/name"), either("/model/version"))
 }
@@ -134,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn component_carries_marks_all_annotation_pairs_and_a_spec_that_is_not_nested() {
+    fn component_carries_ownership_metadata_all_annotation_pairs_and_a_spec_that_is_not_nested() {
         let component: Value = serde_json::from_str(&component(&declaration()).unwrap()).unwrap();
         assert_eq!(component["metadata"]["name"], "routes");
         assert_eq!(component["metadata"]["namespace"], "shop");

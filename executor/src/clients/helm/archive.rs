@@ -30,7 +30,7 @@ const MAX_NAME: usize = 53;
 
 /// Metadata of a chart, from its `Chart.yaml`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub(crate) struct About {
+pub(crate) struct ChartMetadata {
     /// Also the name of its release.
     pub(crate) name: String,
     pub(crate) version: String,
@@ -38,7 +38,7 @@ pub(crate) struct About {
     kind: String,
     /// Whether it has definitions where helm looks for them.
     #[serde(skip)]
-    pub(crate) has_definitions: bool,
+    pub(crate) has_crds: bool,
 }
 
 /// Reason why an archive is refused.
@@ -96,7 +96,7 @@ pub fn read_yaml<T: serde::de::DeserializeOwned>(text: &str) -> Option<T> {
 }
 
 /// Checks the archive. Blocks the thread; the limits bound for how long.
-pub(crate) fn check(path: &Path) -> Result<About, Error> {
+pub(crate) fn check(path: &Path) -> Result<ChartMetadata, Error> {
     let file = File::open(path)?;
     let size = file.metadata()?.len();
     if size > MAX_ARCHIVE {
@@ -109,26 +109,26 @@ pub(crate) fn check(path: &Path) -> Result<About, Error> {
     })
 }
 
-fn read(unpacked: impl Read) -> Result<About, Error> {
+fn read(unpacked: impl Read) -> Result<ChartMetadata, Error> {
     let mut archive = Archive::new(unpacked);
     let mut about = None;
-    let mut has_definitions = false;
+    let mut has_crds = false;
     for (ix, entry) in archive.entries()?.enumerate() {
         if ix >= MAX_ENTRIES {
             return Err(Error::TooMany);
         }
         let mut entry = entry?;
         let depth = place(&entry)?;
-        has_definitions |= entry.header().entry_type() != EntryType::Directory && holds_definitions(&entry.path()?);
+        has_crds |= entry.header().entry_type() != EntryType::Directory && holds_crds(&entry.path()?);
         if depth == 2 && entry.path_bytes().ends_with(b"/Chart.yaml") {
             let mut text = String::new();
             (&mut entry).take(MAX_ABOUT).read_to_string(&mut text)?;
-            if about.replace(read_yaml::<About>(&text)).is_some() {
+            if about.replace(read_yaml::<ChartMetadata>(&text)).is_some() {
                 return Err(Error::Twice);
             }
         }
     }
-    let about = About { has_definitions, ..about.flatten().ok_or(Error::NotAChart)? };
+    let about = ChartMetadata { has_crds, ..about.flatten().ok_or(Error::NotAChart)? };
     if about.kind == "library" {
         return Err(Error::Library);
     }
@@ -141,7 +141,7 @@ fn read(unpacked: impl Read) -> Result<About, Error> {
 
 /// Reports whether helm reads a file as a definition: it is in the folder `crds` of the chart or of a subchart (case
 /// 347).
-fn holds_definitions(path: &Path) -> bool {
+fn holds_crds(path: &Path) -> bool {
     if !path.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|known| end.eq_ignore_ascii_case(known)))
     {
         return false;
@@ -213,7 +213,7 @@ mod tests {
         }
     }
 
-    fn look(bytes: &[u8]) -> Result<About, String> {
+    fn look(bytes: &[u8]) -> Result<ChartMetadata, String> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(bytes).unwrap();
         check(file.path()).map_err(|error| error.to_string())
@@ -227,9 +227,9 @@ mod tests {
     fn chart_says_its_name_and_version() {
         let about = look(&chart().file("widgets/templates/a.yaml", "a: b").bytes()).unwrap();
         assert_eq!((about.name.as_str(), about.version.as_str()), ("widgets", "1.2.3"));
-        assert!(!about.has_definitions);
-        assert!(look(&chart().file("widgets/crds/a.yaml", "a: b").bytes()).unwrap().has_definitions);
-        let place = |path: &str| look(&chart().file(path, "a: b").bytes()).unwrap().has_definitions;
+        assert!(!about.has_crds);
+        assert!(look(&chart().file("widgets/crds/a.yaml", "a: b").bytes()).unwrap().has_crds);
+        let place = |path: &str| look(&chart().file(path, "a: b").bytes()).unwrap().has_crds;
         assert!(place("widgets/charts/inner/crds/a.yaml") && place("widgets/charts/a/charts/b/crds/c/d.yaml"));
         assert!(place("./widgets/crds/a.yaml"));
         for path in

@@ -18,7 +18,7 @@ pub(super) use self::system::{command, started};
 
 /// Limits of one helm process, in bytes.
 #[derive(Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct ProcessLimits {
     /// Memory for its data.
     pub(super) memory: u64,
     /// Size of each file that it writes.

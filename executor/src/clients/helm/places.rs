@@ -24,7 +24,7 @@ pub(crate) struct Places {
 }
 
 /// A place that is taken until the value is dropped.
-pub(crate) struct Reservation<'a>(#[expect(dead_code, reason = "held, never read")] [SemaphorePermit<'a>; 3]);
+pub(crate) struct HelmPermit<'a>(#[expect(dead_code, reason = "held, never read")] [SemaphorePermit<'a>; 3]);
 
 impl Places {
     pub(super) fn new(all: Arc<Semaphore>, run: Arc<Semaphore>, clusters: usize) -> Self {
@@ -34,12 +34,12 @@ impl Places {
 
     /// Waits for a place for work on a cluster. The narrowest limit comes first, so that nobody holds a place that
     /// others need while waiting.
-    pub(crate) async fn take(&self, cluster: ClusterIx) -> Reservation<'_> {
+    pub(crate) async fn take(&self, cluster: ClusterIx) -> HelmPermit<'_> {
         let mut taken = Vec::with_capacity(3);
         for places in [&self.clusters[cluster], &*self.run, &*self.all] {
             taken.push(places.acquire().await.expect("nobody closes it"));
         }
-        Reservation(taken.try_into().expect("there are three"))
+        HelmPermit(taken.try_into().expect("there are three"))
     }
 }
 

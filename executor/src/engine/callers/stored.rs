@@ -6,7 +6,7 @@ use switchyard_service::auth::Identity;
 
 /// Encloses the caller. JSON does not contain it and no protobuf message begins with it, so an executor that knows nothing of
 /// callers cannot read the secrets, and does not continue the run with its own rights.
-const MARK: u8 = 0;
+const DELIMITER: u8 = 0;
 
 /// A stored format, so fields may only be added.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,13 +22,13 @@ pub(crate) struct Damaged;
 impl StoredCaller {
     pub(crate) fn before(&self, secrets: &[u8]) -> Bytes {
         let json = serde_json::to_vec(self).expect("all keys are strings");
-        [&[MARK][..], &json[..], &[MARK][..], secrets].concat().into()
+        [&[DELIMITER][..], &json[..], &[DELIMITER][..], secrets].concat().into()
     }
 
     /// Returns the caller, if the run has one, and the secrets.
     pub(crate) fn split(stored: &[u8]) -> Result<(Option<Self>, &[u8]), Damaged> {
-        let Some(rest) = stored.strip_prefix(&[MARK]) else { return Ok((None, stored)) };
-        let end = rest.iter().position(|byte| *byte == MARK).ok_or(Damaged)?;
+        let Some(rest) = stored.strip_prefix(&[DELIMITER]) else { return Ok((None, stored)) };
+        let end = rest.iter().position(|byte| *byte == DELIMITER).ok_or(Damaged)?;
         Ok((Some(serde_json::from_slice(&rest[..end]).map_err(|_| Damaged)?), &rest[end + 1..]))
     }
 }

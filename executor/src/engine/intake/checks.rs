@@ -24,15 +24,15 @@ pub(crate) fn labels(strategy: &v1::Strategy) -> Labels<'_> {
 
 pub(super) fn check(strategy: &v1::Strategy) -> Result<(), Error> {
     let on_failure = known::<OnStageFailure>(strategy.on_failure_with_checks, "strategy.on_failure_with_checks")?;
-    let is_marked = strategy.on_failure() == OnStageFailure::WithChecks;
+    let is_with_checks = strategy.on_failure() == OnStageFailure::WithChecks;
     if !strategy.has_checks() {
-        if is_marked {
+        if is_with_checks {
             let why = "it is WITH_CHECKS, but no stage has a check; a client with older protos may have dropped them, so update it";
             return invalid("strategy.on_failure", why);
         }
         return Ok(());
     }
-    if !is_marked || on_failure == OnStageFailure::WithChecks {
+    if !is_with_checks || on_failure == OnStageFailure::WithChecks {
         let why =
             "must be WITH_CHECKS, so that no executor ignores the checks; put the choice into `on_failure_with_checks`";
         return invalid("strategy.on_failure", why);

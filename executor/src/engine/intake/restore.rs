@@ -9,7 +9,7 @@ use switchyard_proto::{
     v1::{self, plan_step::Route},
 };
 
-use crate::plan::Head;
+use crate::plan::ManifestHead;
 
 /// Starts the digest with the restored header. Returns `None` if the header has lost nothing: the planner always fills in the
 /// defaults, so such a client is recognised by their absence.
@@ -56,11 +56,11 @@ struct Declaration {
 
 #[derive(Deserialize)]
 struct Configuration {
-    metadata: Metadata,
+    metadata: ConfigurationMetadata,
 }
 
 #[derive(Deserialize)]
-struct Metadata {
+struct ConfigurationMetadata {
     namespace: Option<String>,
 }
 
@@ -68,7 +68,7 @@ fn identity(step: &v1::PlanStep) -> Option<v1::ObjectIdentity> {
     let v1::Component { api_version, kind, .. } = step.component.clone()?;
     let (name, namespace) = match step.route.as_ref()? {
         Route::Direct(route) => {
-            let Head { metadata, .. } = serde_json::from_str(&route.manifest).ok()?;
+            let ManifestHead { metadata, .. } = serde_json::from_str(&route.manifest).ok()?;
             (metadata.name, metadata.namespace)
         }
         Route::Adapter(route) => {

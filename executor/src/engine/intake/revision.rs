@@ -18,7 +18,7 @@ use switchyard_proto::{
 };
 
 use super::{Accepted, Error, Intake, decode, invalid, narrow::Whole, stored};
-use crate::kubernetes::{client::access, objects::revisions::Content};
+use crate::kubernetes::{client::access, objects::revisions::RevisionContent};
 
 /// The field that refusals of a revision name.
 pub(crate) const FIELD: &str = "stored.revision";
@@ -60,13 +60,16 @@ pub(crate) fn unordered_digest(plan: &Whole, cluster: &str) -> Option<String> {
     Some(hex::encode(&digest.finish().as_ref()[..SHORT_DIGEST]))
 }
 
-pub(crate) fn content(plan: &Whole, cluster: &str) -> Option<Content> {
+pub(crate) fn content(plan: &Whole, cluster: &str) -> Option<RevisionContent> {
     let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL).ok()?;
     encoder.window_log(WINDOW_LOG).ok()?;
     for step in plan.steps(cluster) {
         encoder.write_all(&step.encode_length_delimited_to_vec()).ok()?;
     }
-    Some(Content { header: header_of(plan, cluster).encode_to_vec().into(), steps: encoder.finish().ok()?.into() })
+    Some(RevisionContent {
+        header: header_of(plan, cluster).encode_to_vec().into(),
+        steps: encoder.finish().ok()?.into(),
+    })
 }
 
 fn header_of(plan: &Whole, cluster: &str) -> v1::PlanHeader {
@@ -89,14 +92,14 @@ impl Intake {
         &self,
         stored: &v1::StoredPlan,
         v1::StoredRevision { design_id, namespace, number, clusters }: &'a v1::StoredRevision,
-    ) -> Result<(&'a String, access::Source), Error> {
+    ) -> Result<(&'a String, access::AccessSource), Error> {
         if !stored.run_id.is_empty() || (stored.revision.is_some() && !stored.revisions.is_empty()) {
             return invalid(FIELD, "set only one of run_id, revision and revisions");
         }
         let fits = |text: &str, most: usize| (1..=most).contains(&text.len());
         match clusters.first() {
             Some(first) if fits(first, 253) && fits(design_id, 1024) && fits(namespace, 63) && *number > 0 => {
-                Ok((first, self.access.get(first).cloned().unwrap_or(access::Source::Name)))
+                Ok((first, self.access.get(first).cloned().unwrap_or(access::AccessSource::Name)))
             }
             _ => invalid(
                 FIELD,
@@ -110,7 +113,7 @@ impl Intake {
         &mut self,
         stored: &v1::StoredPlan,
         digest: &str,
-        content: &Content,
+        content: &RevisionContent,
     ) -> Result<Accepted, Error> {
         let revision = stored.revision.clone().unwrap_or_default();
         let (header, steps) = self.open(&revision, digest, content)?;
@@ -122,7 +125,7 @@ impl Intake {
         &mut self,
         v1::StoredRevision { design_id, clusters, number, .. }: &v1::StoredRevision,
         digest: &str,
-        content: &Content,
+        content: &RevisionContent,
     ) -> Result<(v1::PlanHeader, Vec<v1::PlanStep>), Error> {
         let damaged = || Error::Invalid {
             field: FIELD.into(),
@@ -165,7 +168,7 @@ impl Intake {
         steps: Vec<v1::PlanStep>,
     ) -> Result<Accepted, Error> {
         let steps: Vec<_> = steps.into_iter().map(|step| Bytes::from(step.encode_to_vec())).collect();
-        self.take_again(stored, stored::Head::default(), header, &steps)
+        self.take_again(stored, stored::StoredPlanHead::default(), header, &steps)
     }
 }
 
@@ -187,7 +190,7 @@ mod tests {
             digest(&Whole::read(&self.parts)?, &self.cluster)
         }
 
-        fn content(&self) -> Option<Content> {
+        fn content(&self) -> Option<RevisionContent> {
             content(&Whole::read(&self.parts)?, &self.cluster)
         }
     }
@@ -237,8 +240,8 @@ mod tests {
         let east = source("east", |_| ());
         let west = source("west", |_| ());
         let digest = east.digest().unwrap();
-        let Content { header, steps } = east.content().unwrap();
-        let with = |steps: Bytes| Content { header: header.clone(), steps };
+        let RevisionContent { header, steps } = east.content().unwrap();
+        let with = |steps: Bytes| RevisionContent { header: header.clone(), steps };
         assert_invalid(intake().take_revision(&stored("other"), &digest, &with(steps.clone())), FIELD);
         assert_invalid(intake().take_revision(&stored("shop"), &digest, &west.content().unwrap()), FIELD);
         for length in 0..steps.len() {

@@ -8,18 +8,18 @@ use switchyard_proto::{
 };
 
 use super::{Accepted, Error, Intake, bounds, invalid};
-use crate::{kubernetes::objects::revisions::Content, plan::ON_CLUSTER};
+use crate::{kubernetes::objects::revisions::RevisionContent, plan::ON_CLUSTER};
 
 const FIELD: &str = "stored.revisions";
 
 /// The revisions that have been read so far.
-pub(crate) struct Revisions {
+pub(crate) struct RevisionIntake {
     merge: Merge,
     /// The options on which they agree.
     options: Option<v1::RunOptions>,
 }
 
-impl Revisions {
+impl RevisionIntake {
     /// Checks the clusters of the request, before any of them is contacted.
     pub(crate) fn new(stored: &v1::StoredPlan) -> Result<Self, Error> {
         let clusters: Vec<_> = stored.revisions.iter().flat_map(|revision| revision.clusters.clone()).collect();
@@ -36,10 +36,10 @@ impl Intake {
     /// Adds a revision. `digest` is what its cluster's record says of `content`.
     pub(crate) fn add_revision(
         &mut self,
-        revisions: &mut Revisions,
+        revisions: &mut RevisionIntake,
         revision: &v1::StoredRevision,
         digest: &str,
-        content: &Content,
+        content: &RevisionContent,
     ) -> Result<(), Error> {
         let held = self.share.held();
         let (header, steps) = self.open(revision, digest, content)?;
@@ -54,7 +54,11 @@ impl Intake {
         Ok(self.share.take(added)?)
     }
 
-    pub(crate) fn take_revisions(&mut self, stored: &v1::StoredPlan, revisions: Revisions) -> Result<Accepted, Error> {
+    pub(crate) fn take_revisions(
+        &mut self,
+        stored: &v1::StoredPlan,
+        revisions: RevisionIntake,
+    ) -> Result<Accepted, Error> {
         let (mut header, steps) = revisions.merge.finish().map_err(refusal)?;
         let app_version = header.options.take().unwrap_or_default().app_version;
         header.options = revisions.options.map(|options| v1::RunOptions { app_version, ..options });

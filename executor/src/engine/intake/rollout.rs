@@ -44,7 +44,7 @@ pub(crate) struct Variant {
 }
 
 /// The parts of a StartRollout request so far.
-pub(crate) struct Request {
+pub(crate) struct PartialRolloutRequest {
     pub(crate) start: v1::Start,
     pub(crate) strategy: v1::Strategy,
     pub(crate) is_paused: bool,
@@ -61,7 +61,7 @@ pub(crate) struct Request {
     share: Share,
 }
 
-impl Request {
+impl PartialRolloutRequest {
     /// `max_bytes` limits each plan as it arrives, and what is kept of all.
     pub(crate) fn new(budget: Budget, max_bytes: usize) -> Self {
         Self {
@@ -235,7 +235,7 @@ fn variant(Accepted { plan, header, .. }: &Accepted, whole: &Whole, at: ClusterI
     let has_tests = plan.options.hooks != v1::Hooks::Never
         && plan.hooks_on(at).any(|(_, hook)| hook.spec.events.contains(&hooks::Event::Test));
     let source = plan.sources.on(at).cloned();
-    let template = Template { header, steps: stored::Steps { steps }.encode_to_vec().into(), source };
+    let template = Template { header, steps: stored::EncodedSteps { steps }.encode_to_vec().into(), source };
     Ok(Variant { template, deployment: Deployment::of(plan, at), has_tests })
 }
 

@@ -9,9 +9,9 @@ use switchyard_proto::v1;
 
 use super::{Error, invalid, named};
 use crate::{
-    kubernetes::objects::revisions::Content,
+    kubernetes::objects::revisions::RevisionContent,
     plan::{Sources, target::ClusterIx},
-    policy::deployment::revisions::Source,
+    policy::deployment::revisions::StoredRevisionSource,
 };
 
 const MAX_NAME: usize = 253;
@@ -54,15 +54,18 @@ pub(super) fn by_cluster(all: Vec<v1::PlanSource>, clusters: &HashMap<String, Cl
 
 /// Returns what a revision's record says of a source, without its namespace, and the content of its Secrets. `None` if there is
 /// nothing to keep.
-pub(crate) fn to_store(chart: Option<&v1::RenderedChart>, secret_values: &[String]) -> Option<(Source, Content)> {
+pub(crate) fn to_store(
+    chart: Option<&v1::RenderedChart>,
+    secret_values: &[String],
+) -> Option<(StoredRevisionSource, RevisionContent)> {
     if chart.is_none() && secret_values.is_empty() {
         return None;
     }
     let kept = v1::PlanSource { chart: chart.cloned(), secret_values: secret_values.to_vec(), ..Default::default() };
     let encoded = kept.encode_to_vec();
-    let content = Content { header: Bytes::new(), steps: zstd::bulk::compress(&encoded, 1).ok()?.into() };
-    let source = Source {
-        digest: Source::digest_of(&encoded),
+    let content = RevisionContent { header: Bytes::new(), steps: zstd::bulk::compress(&encoded, 1).ok()?.into() };
+    let source = StoredRevisionSource {
+        digest: StoredRevisionSource::digest_of(&encoded),
         namespace: String::new(),
         parts: content.parts(),
         chart: chart.map(|chart| format!("{}-{}", chart.name, chart.version)).unwrap_or_default(),

@@ -25,18 +25,18 @@ const FIELD: &str = "stored.run_id";
 /// A plan for the store. All three parts may hold secrets.
 #[derive(Clone)]
 pub(crate) struct Parts {
-    /// What belongs to one run: an encoded [`Head`].
+    /// What belongs to one run: an encoded [`StoredPlanHead`].
     pub(crate) head: Bytes,
-    /// Encoded [`Steps`]; the same for equal plans.
+    /// Encoded [`EncodedSteps`]; the same for equal plans.
     pub(crate) steps: Bytes,
-    /// Encoded [`Secrets`], which are needed only until the run ends.
+    /// Encoded [`StoredKubeconfigs`], which are needed only until the run ends.
     pub(crate) secrets: Bytes,
 }
 
 /// There is no trailer, since it only repeats the header.
 #[derive(Message)]
 #[prost(skip_debug)]
-pub(super) struct Head {
+pub(super) struct StoredPlanHead {
     /// The `PlanHeader`, as it arrived.
     #[prost(bytes = "vec", tag = "1")]
     header: Vec<u8>,
@@ -55,7 +55,7 @@ pub(super) struct Head {
 
 #[derive(Message)]
 #[prost(skip_debug)]
-pub(super) struct Steps {
+pub(super) struct EncodedSteps {
     /// Each `PlanStep`, as it arrived.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub(super) steps: Vec<Bytes>,
@@ -63,7 +63,7 @@ pub(super) struct Steps {
 
 #[derive(Message)]
 #[prost(skip_debug)]
-struct Secrets {
+struct StoredKubeconfigs {
     #[prost(message, repeated, tag = "1")]
     kubeconfigs: Vec<v1::ClusterAccess>,
 }
@@ -71,28 +71,28 @@ struct Secrets {
 impl Parts {
     /// Takes a plan that is not run, and so is not checked.
     pub(crate) fn of_encoded(parts: &[v1::EncodedPart]) -> Self {
-        let mut keeper = Keeper::default();
+        let mut encoder = PartsEncoder::default();
         for part in parts {
             match part.kind() {
-                v1::PlanPartKind::Header => _ = keeper.header(part.bytes.clone()),
-                v1::PlanPartKind::Step => _ = keeper.step(&v1::PlanStep::default(), Some(&part.bytes)),
+                v1::PlanPartKind::Header => _ = encoder.header(part.bytes.clone()),
+                v1::PlanPartKind::Step => _ = encoder.step(&v1::PlanStep::default(), Some(&part.bytes)),
                 v1::PlanPartKind::Trailer | v1::PlanPartKind::Unspecified => {}
             }
         }
-        keeper.finish()
+        encoder.finish()
     }
 }
 
 /// The parts that have arrived so far. Each method returns the bytes of memory that it adds.
 #[derive(Default)]
-pub(super) struct Keeper {
-    head: Head,
+pub(super) struct PartsEncoder {
+    head: StoredPlanHead,
     /// Encoded step by step, so that the plan is not in memory once more at its end.
     steps: Vec<u8>,
-    secrets: Secrets,
+    secrets: StoredKubeconfigs,
 }
 
-impl Keeper {
+impl PartsEncoder {
     pub(super) fn header(&mut self, header: Vec<u8>) -> usize {
         self.head.header = header;
         self.head.header.len()
@@ -144,7 +144,7 @@ pub(crate) fn restore(share: Share, head: &[u8], steps: &Bytes, secrets: &[u8]) 
     intake.take(encoded(v1::PlanPartKind::Header, std::mem::take(&mut head.header)))?;
     // The id of a plan from a client with old protos covers fields that the client has dropped.
     intake.restored = restore::digest(&header);
-    for access in Secrets::decode(secrets).or_else(|_| damaged())?.kubeconfigs {
+    for access in StoredKubeconfigs::decode(secrets).or_else(|_| damaged())?.kubeconfigs {
         intake.take(Some(Part::Cluster(access)))?;
     }
     intake.rest_of_stored(head, &header, &steps)
@@ -166,7 +166,7 @@ impl Intake {
     pub(super) fn take_again(
         &mut self,
         stored: &v1::StoredPlan,
-        mut head: Head,
+        mut head: StoredPlanHead,
         header: v1::PlanHeader,
         steps: &[Bytes],
     ) -> Result<Accepted, Error> {
@@ -181,7 +181,12 @@ impl Intake {
         self.take_with_new_id(head, again(header, stored)?, steps)
     }
 
-    fn take_with_new_id(&mut self, head: Head, mut header: v1::PlanHeader, steps: &[Bytes]) -> Result<Accepted, Error> {
+    fn take_with_new_id(
+        &mut self,
+        head: StoredPlanHead,
+        mut header: v1::PlanHeader,
+        steps: &[Bytes],
+    ) -> Result<Accepted, Error> {
         let mut digest = PlanDigest::new(&header);
         for step in steps.iter() {
             digest.encoded_step(step);
@@ -192,7 +197,12 @@ impl Intake {
     }
 
     /// Takes what follows the header. An access that has arrived replaces the stored one.
-    fn rest_of_stored(&mut self, head: Head, header: &v1::PlanHeader, steps: &[Bytes]) -> Result<Accepted, Error> {
+    fn rest_of_stored(
+        &mut self,
+        head: StoredPlanHead,
+        header: &v1::PlanHeader,
+        steps: &[Bytes],
+    ) -> Result<Accepted, Error> {
         if let Some(name) = head.with_kubeconfig.iter().find(|name| !self.access.contains_key(*name)) {
             let what = format!("that run reached `{name}` with a kubeconfig, which is not kept; send it again");
             return invalid("cluster", what);
@@ -273,8 +283,8 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
     Ok(v1::PlanHeader { plan_id: String::new(), traceparent: String::new(), dry_run: stored.dry_run, ..header })
 }
 
-pub(super) fn read(head: &[u8], steps: &Bytes) -> Result<(Head, v1::PlanHeader, Vec<Bytes>), Error> {
-    let head = Head::decode(head).or_else(|_| damaged())?;
+pub(super) fn read(head: &[u8], steps: &Bytes) -> Result<(StoredPlanHead, v1::PlanHeader, Vec<Bytes>), Error> {
+    let head = StoredPlanHead::decode(head).or_else(|_| damaged())?;
     let header: v1::PlanHeader = decode("switchyard.v1.PlanHeader", "header", &head.header)?;
     let steps = split(steps, head.shares_steps.then_some(&header.clusters))?;
     Ok((head, header, steps))
@@ -282,7 +292,7 @@ pub(super) fn read(head: &[u8], steps: &Bytes) -> Result<(Head, v1::PlanHeader, 
 
 /// Returns each step, for these clusters if there are any.
 fn split(steps: &Bytes, clusters: Option<&Vec<String>>) -> Result<Vec<Bytes>, Error> {
-    let steps = Steps::decode(steps.clone()).or_else(|_| damaged())?.steps;
+    let steps = EncodedSteps::decode(steps.clone()).or_else(|_| damaged())?.steps;
     let Some(clusters) = clusters else { return Ok(steps) };
     let each = steps.iter().map(|bytes| {
         let mut step: v1::PlanStep = decode("switchyard.v1.PlanStep", "steps", bytes)?;
@@ -292,7 +302,7 @@ fn split(steps: &Bytes, clusters: Option<&Vec<String>>) -> Result<Vec<Bytes>, Er
     each.collect()
 }
 
-/// Returns the plan for a run of a rollout. `shared` are encoded [`Steps`] that name no cluster.
+/// Returns the plan for a run of a rollout. `shared` are encoded [`EncodedSteps`] that name no cluster.
 pub(crate) fn of_rollout(
     share: Share,
     mut header: v1::PlanHeader,
@@ -306,11 +316,14 @@ pub(crate) fn of_rollout(
     if let Some(access) = access {
         intake.take(Some(Part::Cluster(access)))?;
     }
-    if let Some(keeper) = &mut intake.keeper {
-        keeper.head.shares_steps = true;
+    if let Some(encoder) = &mut intake.encoder {
+        encoder.head.shares_steps = true;
     }
-    let mut accepted =
-        intake.take_with_new_id(Head { sources: Vec::from_iter(source), ..Head::default() }, header, &steps)?;
+    let mut accepted = intake.take_with_new_id(
+        StoredPlanHead { sources: Vec::from_iter(source), ..StoredPlanHead::default() },
+        header,
+        &steps,
+    )?;
     if let Some(parts) = &mut accepted.parts {
         parts.steps = shared.clone();
     }
@@ -339,7 +352,7 @@ mod tests {
     use super::*;
     use crate::{
         engine::intake::tests::{assert_invalid, intake, plan_with, step},
-        kubernetes::client::access::Source,
+        kubernetes::client::access::AccessSource,
     };
 
     fn share() -> Share {
@@ -403,7 +416,7 @@ mod tests {
         assert_eq!((&second.header, second.plan.steps.len()), (&first.header, 2));
         assert_eq!(
             second.access.raw,
-            [Source::Kubeconfig("canary".into()), Source::Context("prod".into()), Source::Name]
+            [AccessSource::Kubeconfig("canary".into()), AccessSource::Context("prod".into()), AccessSource::Name]
         );
         let has_canary = |bytes: &Bytes| bytes.windows(6).any(|window| window == b"canary");
         assert_eq!([&kept.head, &kept.steps, &kept.secrets].map(has_canary), [false, false, true]);
@@ -415,14 +428,14 @@ mod tests {
     #[test]
     fn format_is_that_of_stored_runs() {
         let parts = [kubeconfig("e"), context("w", "p")];
-        let mut keeper = Keeper::default();
+        let mut encoder = PartsEncoder::default();
         for part in parts {
             let Part::Cluster(access) = part else { unreachable!() };
-            keeper.access(&access);
+            encoder.access(&access);
         }
-        keeper.header(b"H".into());
-        keeper.step(&v1::PlanStep::default(), Some(b"S"));
-        let Parts { head, steps, secrets } = keeper.finish();
+        encoder.header(b"H".into());
+        encoder.step(&v1::PlanStep::default(), Some(b"S"));
+        let Parts { head, steps, secrets } = encoder.finish();
         assert_eq!(head, &b"\x0a\x01H\x12\x06\x0a\x01w\x1a\x01p\x1a\x01e"[..]);
         assert_eq!(steps, &b"\x0a\x01S"[..]);
         assert_eq!(secrets, &b"\x0a\x0b\x0a\x01e\x12\x06canary"[..]);
@@ -511,7 +524,10 @@ mod tests {
         assert_invalid(run_again(&kept, vec![], &stored), "cluster");
         assert_invalid(run_again(&kept, vec![kubeconfig("east"), kubeconfig("south")], &stored), "cluster.name");
         let accepted = run_again(&kept, vec![kubeconfig("east"), context("north", "new")], &stored).unwrap();
-        assert_eq!(accepted.access.raw[1..], [Source::Context("prod".into()), Source::Context("new".into())]);
+        assert_eq!(
+            accepted.access.raw[1..],
+            [AccessSource::Context("prod".into()), AccessSource::Context("new".into())]
+        );
         assert_eq!(restored(&accepted.parts.unwrap()).unwrap().access, accepted.access);
     }
 

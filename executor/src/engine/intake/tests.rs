@@ -65,7 +65,7 @@ pub(super) fn assert_invalid(result: Result<Accepted, Error>, wanted: &str) {
 fn whole_plan_is_accepted() {
     let accepted = feed(plan(vec![step("a", &[]), step("b", &["a"])])).unwrap();
     assert_eq!(accepted.plan.steps[StepIx(1)].depends_on, [StepIx(0)]);
-    assert!(matches!(accepted.access.raw[..], [Source::Name]));
+    assert!(matches!(accepted.access.raw[..], [AccessSource::Name]));
     assert_eq!(accepted.plan.time_on_cluster(), Duration::from_secs(60));
 }
 
@@ -143,7 +143,7 @@ fn with_kubeconfig(name: &str, bytes: usize) -> Part {
 fn access_is_for_selected_clusters_and_once() {
     let mut early = plan(vec![]);
     early.insert(0, access("east"));
-    assert!(matches!(feed(early).unwrap().access.raw[..], [Source::Kubeconfig(_)]));
+    assert!(matches!(feed(early).unwrap().access.raw[..], [AccessSource::Kubeconfig(_)]));
     let mut stray = plan(vec![]);
     stray.insert(1, access("west"));
     assert_invalid(feed(stray), "cluster.name");
@@ -464,7 +464,7 @@ fn object_of_an_adapters_component_is_the_one_that_is_declared() {
 
 #[test]
 fn kubeconfig_is_not_printed() {
-    let sources = [Source::Kubeconfig("canary".into()), Source::Context("east".into()), Source::Name];
+    let sources = [AccessSource::Kubeconfig("canary".into()), AccessSource::Context("east".into()), AccessSource::Name];
     assert_eq!(format!("{sources:?}"), r#"[Kubeconfig([redacted]), Context("east"), Name]"#);
 }
 

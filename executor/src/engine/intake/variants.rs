@@ -6,7 +6,7 @@ use switchyard_proto::{MAX_APP_VERSION, v1};
 
 use super::{Error, bounds, invalid, named};
 use crate::plan::{
-    Step, Variants, Version, Work,
+    DeployedVersion, Step, Variants, Work,
     target::{ClusterIx, Clusters},
 };
 
@@ -70,8 +70,8 @@ impl Further {
 pub(super) fn versions(
     header: &v1::PlanHeader,
     positions: &HashMap<String, ClusterIx>,
-) -> Result<Clusters<Version>, Error> {
-    let version = |design: Option<&v1::DesignRef>, app_version: &str| Version {
+) -> Result<Clusters<DeployedVersion>, Error> {
+    let version = |design: Option<&v1::DesignRef>, app_version: &str| DeployedVersion {
         of_design: design.map(|design| design.version.clone()).unwrap_or_default(),
         of_application: app_version.to_owned(),
     };

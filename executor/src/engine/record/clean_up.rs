@@ -7,12 +7,12 @@ use switchyard_proto::v1::DeploymentState as State;
 use tokio::time::Instant;
 
 use crate::{
-    kubernetes::{locks::record::OnCluster, objects::revisions::Revisions},
+    kubernetes::{locks::record::ClusterDeploymentRecord, objects::revisions::RevisionStore},
     policy::{
         deletion::hook::REVISION_OF,
         deployment::{
-            Deployment, End,
-            revisions::{Place, Revision},
+            Deployment, DeploymentResult,
+            revisions::{Revision, RevisionLocation},
         },
         responses::failure::{Failure, capped},
     },
@@ -20,10 +20,10 @@ use crate::{
 
 /// `after` is what the cluster records from now on. Returns warnings about what stays.
 pub(super) async fn delete_unnamed(
-    record: &OnCluster,
+    record: &ClusterDeploymentRecord,
     run: &Deployment,
     after: Option<&Deployment>,
-    end: &End,
+    end: &DeploymentResult,
     deadline: Instant,
 ) -> Vec<String> {
     let Some(former) = &record.former else { return Vec::new() };
@@ -33,10 +33,11 @@ pub(super) async fn delete_unnamed(
     let mut unnamed: BTreeSet<_> = former.revisions.iter().flat_map(Revision::places).collect();
     unnamed.retain(|place| !named.iter().any(|named| named.is_same(*place)));
     // Credentials that are confined to some namespaces cannot delete revisions in the lock namespace.
-    let is_in_reach = |place: &Place<'_>| cluster.scope.get().is_none_or(|scope| scope.contains(place.namespace));
+    let is_in_reach =
+        |place: &RevisionLocation<'_>| cluster.scope.get().is_none_or(|scope| scope.contains(place.namespace));
     let (unnamed, out_of_reach): (Vec<_>, Vec<_>) = unnamed.into_iter().partition(is_in_reach);
     let mut warnings = Vec::new();
-    if let Some(Place { namespace, .. }) = out_of_reach.first()
+    if let Some(RevisionLocation { namespace, .. }) = out_of_reach.first()
         && end.undeploys
     {
         warnings.push(capped(&format!(
@@ -49,7 +50,7 @@ pub(super) async fn delete_unnamed(
     // names. That would destroy the revisions of a copy of the design in another namespace. The Lease alone cannot rule such a
     // copy out, since it may have been lost or be full, so the search for left-overs must have found nothing either.
     let is_design_gone = after.is_none() && record.others.is_empty() && end.left.is_nothing && !end.left.of_copies;
-    let revisions = Revisions { cluster, design: &run.design, deadline };
+    let revisions = RevisionStore { cluster, design: &run.design, deadline };
     if is_design_gone && delete_by_label(revisions, record, former, &unnamed).await {
         return warnings;
     }
@@ -62,10 +63,10 @@ pub(super) async fn delete_unnamed(
 
 /// Reports whether that has succeeded.
 async fn delete_by_label(
-    revisions: Revisions<'_>,
-    record: &OnCluster,
+    revisions: RevisionStore<'_>,
+    record: &ClusterDeploymentRecord,
     former: &Deployment,
-    unnamed: &[Place<'_>],
+    unnamed: &[RevisionLocation<'_>],
 ) -> bool {
     let mut namespaces: BTreeSet<_> = unnamed.iter().map(|place| place.namespace).collect();
     if former.is_removed {
@@ -76,11 +77,11 @@ async fn delete_by_label(
 }
 
 async fn delete(
-    revisions: Revisions<'_>,
-    record: &OnCluster,
+    revisions: RevisionStore<'_>,
+    record: &ClusterDeploymentRecord,
     former: &Deployment,
-    unnamed: &[Place<'_>],
-    named: &[Place<'_>],
+    unnamed: &[RevisionLocation<'_>],
+    named: &[RevisionLocation<'_>],
 ) -> Result<(), Failure> {
     let deletions: Vec<_> = unnamed.iter().map(|place| revisions.delete(*place)).collect();
     join_all(deletions).await.into_iter().collect::<Result<(), _>>()?;

@@ -12,10 +12,10 @@ use tokio::{
 use crate::{
     engine::intake::{narrow::Whole, revision, source, stored::Parts},
     kubernetes::{
-        locks::record::OnCluster,
+        locks::record::ClusterDeploymentRecord,
         objects::{
             lease,
-            revisions::{Content, MOST_PARTS, Revisions},
+            revisions::{MOST_PARTS, RevisionContent, RevisionStore},
         },
     },
     plan::{
@@ -25,7 +25,7 @@ use crate::{
     policy::{
         deployment::{
             Deployment,
-            revisions::{Place, Revision, Source},
+            revisions::{Revision, RevisionLocation, StoredRevisionSource},
         },
         responses::failure::{Failure, Reason},
     },
@@ -42,7 +42,7 @@ pub(super) struct Drafts {
 struct Draft {
     digest: OnceCell<Option<String>>,
     unordered_digest: OnceCell<Option<String>>,
-    content: OnceCell<Option<Content>>,
+    content: OnceCell<Option<RevisionContent>>,
 }
 
 /// The plan while its revisions are made. It is decoded on first use, and has to be dropped soon: it takes as much memory again.
@@ -51,16 +51,16 @@ pub(super) type Decoded = Arc<Mutex<Option<Whole>>>;
 /// The plan as a revision of one cluster.
 pub(super) enum Prepared<'a> {
     Known(&'a Revision),
-    New { digest: &'a String, unordered_digest: &'a String, content: &'a Content },
+    New { digest: &'a String, unordered_digest: &'a String, content: &'a RevisionContent },
 }
 
 /// One attempt to store the revision of a cluster.
 #[derive(Clone, Copy)]
-pub(super) struct Attempt<'a> {
+pub(super) struct RevisionWriteAttempt<'a> {
     pub(super) plan: &'a Plan,
     pub(super) decoded: &'a Decoded,
     pub(super) at: ClusterIx,
-    pub(super) record: &'a OnCluster,
+    pub(super) record: &'a ClusterDeploymentRecord,
     pub(super) deadline: Instant,
     /// Whether the steps have ended, so that a missing namespace will not appear any more.
     pub(super) is_last: bool,
@@ -68,15 +68,15 @@ pub(super) struct Attempt<'a> {
 
 /// The revisions whose Secrets a cluster has for a run.
 #[derive(Clone)]
-pub(in crate::engine) struct Written {
+pub(in crate::engine) struct WrittenRevisions {
     pub(super) own: Revision,
     /// The Helm release that the run takes over.
     pub(super) replaced: Option<Revision>,
 }
 
 /// Writes Secrets on one cluster.
-struct Writer<'a> {
-    attempt: Attempt<'a>,
+struct RevisionWriter<'a> {
+    attempt: RevisionWriteAttempt<'a>,
     deployment: &'a Deployment,
     former: Option<&'a Deployment>,
 }
@@ -89,9 +89,13 @@ impl Drafts {
     }
 
     /// Writes what the cluster does not have yet. `deployment` is what the run says of itself.
-    pub(super) async fn store(&self, attempt: Attempt<'_>, deployment: &Deployment) -> Result<Written, Failure> {
-        let Attempt { plan, decoded, at, record, deadline, .. } = attempt;
-        let writer = Writer { attempt, deployment, former: record.checked_former(deadline).await };
+    pub(super) async fn store(
+        &self,
+        attempt: RevisionWriteAttempt<'_>,
+        deployment: &Deployment,
+    ) -> Result<WrittenRevisions, Failure> {
+        let RevisionWriteAttempt { plan, decoded, at, record, deadline, .. } = attempt;
+        let writer = RevisionWriter { attempt, deployment, former: record.checked_former(deadline).await };
         let given = plan.sources.on(at);
         let secret_values = given.map_or(&[][..], |source| &source.secret_values);
         let chart = plan.sources.chart_on(at);
@@ -111,7 +115,7 @@ impl Drafts {
             Some(release) if !release.plan.is_empty() => Some(writer.release(release, secret_values).await?),
             _ => None,
         };
-        Ok(Written { own, replaced })
+        Ok(WrittenRevisions { own, replaced })
     }
 
     /// Does the part of [`store`](Self::store) that takes processor time.
@@ -161,8 +165,13 @@ impl Drafts {
     }
 }
 
-impl Writer<'_> {
-    async fn steps(&self, digest: &str, unordered_digest: &str, content: &Content) -> Result<Revision, Failure> {
+impl RevisionWriter<'_> {
+    async fn steps(
+        &self,
+        digest: &str,
+        unordered_digest: &str,
+        content: &RevisionContent,
+    ) -> Result<Revision, Failure> {
         Ok(Revision {
             namespace: self.write(digest, content).await?,
             digest: digest.to_owned(),
@@ -176,14 +185,14 @@ impl Writer<'_> {
         &self,
         chart: Option<&v1::RenderedChart>,
         secret_values: &[String],
-    ) -> Result<Option<Source>, Failure> {
+    ) -> Result<Option<StoredRevisionSource>, Failure> {
         let Some((source, content)) = source::to_store(chart, secret_values) else { return Ok(None) };
         // Only the Secrets of the applied revision were looked for.
         let applied = self.former.and_then(Deployment::applied).and_then(|applied| applied.source.as_ref());
         if let Some(known) = applied.filter(|known| known.digest == source.digest) {
             return Ok(Some(known.clone()));
         }
-        Ok(Some(Source { namespace: self.write(&source.digest, &content).await?, ..source }))
+        Ok(Some(StoredRevisionSource { namespace: self.write(&source.digest, &content).await?, ..source }))
     }
 
     async fn release(&self, release: &v1::HelmRelease, secret_values: &[String]) -> Result<Revision, Failure> {
@@ -214,16 +223,16 @@ impl Writer<'_> {
     }
 
     /// Writes the Secrets to the first namespace that takes them, and returns that.
-    async fn write(&self, digest: &str, content: &Content) -> Result<String, Failure> {
-        let Attempt { record, deadline, is_last, .. } = self.attempt;
+    async fn write(&self, digest: &str, content: &RevisionContent) -> Result<String, Failure> {
+        let RevisionWriteAttempt { record, deadline, is_last, .. } = self.attempt;
         if content.parts() > MOST_PARTS {
             let text = format!("the compressed plan does not fit into {MOST_PARTS} Secrets");
             return Err(Failure::new(Reason::TooLarge, text));
         }
-        let revisions = Revisions { cluster: &record.cluster, design: &self.deployment.design, deadline };
+        let revisions = RevisionStore { cluster: &record.cluster, design: &self.deployment.design, deadline };
         let mut refusal = unreadable();
         for namespace in self.namespaces() {
-            let place = Place { namespace, digest, parts: content.parts() };
+            let place = RevisionLocation { namespace, digest, parts: content.parts() };
             match revisions.write(place, content, &self.deployment.namespace).await {
                 Ok(()) => return Ok(namespace.clone()),
                 Err(failure) => refusal = failure,

@@ -14,12 +14,12 @@ use super::{
     setup::{self, Setup},
 };
 use crate::{
-    engine::{callers, error::Error, history::Role, permissions::Origin},
-    kubernetes::client::access::Source,
-    rollout::{Order, state::only},
+    engine::{callers, error::Error, history::ProgramKind, permissions::Origin},
+    kubernetes::client::access::AccessSource,
+    rollout::{RolloutCommand, state::only},
     store::{
         self,
-        rollouts::{By, Key},
+        rollouts::{By, RolloutKey},
     },
     telemetry::attributes,
 };
@@ -109,7 +109,7 @@ impl Rollouts {
         Ok(page)
     }
 
-    async fn is_visible(&self, caller: Option<&Identity>, key: Key) -> Result<bool, Error> {
+    async fn is_visible(&self, caller: Option<&Identity>, key: RolloutKey) -> Result<bool, Error> {
         let Some((auth, identity)) = self.engine.callers.to_check(caller)? else { return Ok(true) };
         let may_get = async |origin: Origin| {
             Ok::<_, Error>(
@@ -130,10 +130,12 @@ impl Rollouts {
         let refuse = |how: &str| Err(Error::Rollout(format!("rollout {id} was started {how}")));
         // A command authenticates nobody, and a server has other contexts.
         match self.history.role {
-            Role::Server if setup.is_of_command => return refuse("by the command; go on with it, without --executor"),
-            Role::Server => return Ok(()),
-            Role::Command if setup.is_of_command => {}
-            Role::Command => return refuse("by a server; go on with --executor"),
+            ProgramKind::Server if setup.is_of_command => {
+                return refuse("by the command; go on with it, without --executor");
+            }
+            ProgramKind::Server => return Ok(()),
+            ProgramKind::Command if setup.is_of_command => {}
+            ProgramKind::Command => return refuse("by a server; go on with --executor"),
         }
         let given = setup::flags(&self.engine, &setup.prometheus);
         let missing: Vec<_> = setup.flags.iter().filter(|flag| !given.contains(flag)).cloned().collect();
@@ -143,7 +145,7 @@ impl Rollouts {
         // With another kubeconfig, every cluster would fail. A single cluster that was retired must not hold up the others.
         let mut first_error = None;
         for target in setup.targets.iter().filter(|target| !target.has_access && !target.server.is_empty()) {
-            match target.locate(&self.engine, &Source::Name).await {
+            match target.locate(&self.engine, &AccessSource::Name).await {
                 Ok(_) => return Ok(()),
                 Err(error) => _ = first_error.get_or_insert(error),
             }
@@ -173,13 +175,13 @@ impl Rollouts {
         &self,
         caller: Option<&Identity>,
         id: &str,
-        order: Order,
+        order: RolloutCommand,
     ) -> Result<v1::RolloutInfo, Error> {
         let rollout = self.find(id).await?;
         let by = callers::name(caller);
         let reading = async { Ok((rollout.setup().await?, rollout.current().await?)) };
         let (setup, log) = match reading.await {
-            Err(store::Error::Unreadable(_)) if matches!(order, Order::Abort { keeps: true, .. }) => {
+            Err(store::Error::Unreadable(_)) if matches!(order, RolloutCommand::Abort { keeps: true, .. }) => {
                 return self.discard(caller, &rollout).await;
             }
             read => read?,
@@ -193,21 +195,21 @@ impl Rollouts {
             return Err(denied);
         }
         let starts_runs = match order {
-            Order::Approve { .. } | Order::Resume(_) | Order::ResumeIfInterrupted => true,
-            Order::Pause { .. } | Order::Interrupt { .. } => false,
-            Order::Abort { keeps, .. } => !keeps,
+            RolloutCommand::Approve { .. } | RolloutCommand::Resume(_) | RolloutCommand::ResumeIfInterrupted => true,
+            RolloutCommand::Pause { .. } | RolloutCommand::Interrupt { .. } => false,
+            RolloutCommand::Abort { keeps, .. } => !keeps,
         };
         if starts_runs {
             self.can_continue(id, setup).await?;
         }
-        if matches!(order, Order::ResumeIfInterrupted) {
+        if matches!(order, RolloutCommand::ResumeIfInterrupted) {
             // No person has decided to go on, so the rollout must not lose the pause that its next task would get.
             rollout.pause_if_restored().await?;
         }
         let mut refusal = None;
         let committing = rollout.commit(|machine, now| {
             // The permission to approve was checked for the clusters of that stage only.
-            let result = if matches!(order, Order::Approve { .. }) && machine.current() != stage {
+            let result = if matches!(order, RolloutCommand::Approve { .. }) && machine.current() != stage {
                 Err("the rollout has reached another stage; look at it again".into())
             } else {
                 machine.order(&order, by, now)
@@ -227,7 +229,7 @@ impl Rollouts {
             ?order,
             "the rollout was steered"
         );
-        if !matches!(order, Order::Pause { .. } | Order::Interrupt { .. }) {
+        if !matches!(order, RolloutCommand::Pause { .. } | RolloutCommand::Interrupt { .. }) {
             self.take_up(&rollout);
         }
         Ok(info)

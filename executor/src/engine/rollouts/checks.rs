@@ -17,9 +17,9 @@ use switchyard_service::{
 use tokio::time::Instant;
 use tracing::field::Empty;
 
-use super::task::Work;
+use super::task::RolloutWork;
 use crate::{
-    clients::prometheus::Server,
+    clients::prometheus::PrometheusServer,
     engine::error::Error,
     kubernetes::client::{self, Connection},
     mask::Unmasked,
@@ -32,7 +32,7 @@ use crate::{
 
 /// The checks of one cluster, ready to be sent.
 pub(super) struct Queries<'a> {
-    work: &'a Work<'a>,
+    work: &'a RolloutWork<'a>,
     /// Each check with its query for this cluster.
     queries: Vec<(&'a PlannedCheck, String)>,
     prometheus: Prometheus,
@@ -41,13 +41,13 @@ pub(super) struct Queries<'a> {
 enum Prometheus {
     /// The path of its proxy on the API server.
     InCluster(String),
-    Shared(Arc<Server>),
+    Shared(Arc<PrometheusServer>),
     /// Why there is none that this executor can use.
     Unusable(String),
 }
 
 impl<'a> Queries<'a> {
-    pub(super) async fn new(work: &'a Work<'a>) -> Result<Self, Error> {
+    pub(super) async fn new(work: &'a RolloutWork<'a>) -> Result<Self, Error> {
         let mut queries = Vec::new();
         for check in &work.settings.checks {
             let query = Query::parse(&check.query).map_err(|why| Error::Rollout(why.into()))?;
@@ -89,7 +89,7 @@ impl<'a> Queries<'a> {
             Prometheus::InCluster(proxy) => {
                 let request =
                     Request::get(format!("{proxy}{path}")).body(Body::empty()).map_err(|error| error.to_string())?;
-                let target = client::Target { method: "GET", resource: "services/proxy", ..Default::default() };
+                let target = client::RequestTarget { method: "GET", resource: "services/proxy", ..Default::default() };
                 let reply = cluster.send(request, &target, Instant::now() + QUERY_LIMIT).await;
                 let reply = reply.map_err(|why| format!("no response through the API server: {why}"))?;
                 Ok((reply.status, reply.body))

@@ -11,15 +11,15 @@ use tracing::Span;
 use super::{
     Rollouts, log,
     repeated::{self, Likeness},
-    setup::{self, Setup, StageWithApproval, Target},
+    setup::{self, RolloutTarget, Setup, StageWithApproval},
     task::link,
 };
 use crate::{
     engine::{
         callers::{self, StoredCaller},
         error::Error,
-        history::Role,
-        intake::{checks, rollout::Request},
+        history::ProgramKind,
+        intake::{checks, rollout::PartialRolloutRequest},
         permissions::{self, UNNAMED, request_key},
         reservations::{self, Reserved},
     },
@@ -39,7 +39,7 @@ impl Rollouts {
     pub(crate) async fn create(
         &self,
         caller: Option<&Identity>,
-        request: &Request,
+        request: &PartialRolloutRequest,
     ) -> Result<v1::StartRolloutResponse, Error> {
         let Self { engine, history, .. } = self;
         if caller.is_none()
@@ -68,7 +68,7 @@ impl Rollouts {
             join_digest: repeated::join_digest(request, &targets),
             targets,
             traceparents,
-            is_of_command: history.role == Role::Command,
+            is_of_command: history.role == ProgramKind::Command,
             author: info.caller.clone(),
             flags: setup::flags(engine, &prometheus),
             prometheus,
@@ -77,13 +77,15 @@ impl Rollouts {
         let impersonated = engine.callers.impersonates;
         let stored_caller = caller.map(|identity| StoredCaller { identity: identity.clone(), impersonated });
 
-        let is_written = |target: &&Target| !target.server.is_empty() && !info.dry_run;
+        let is_written = |target: &&RolloutTarget| !target.server.is_empty() && !info.dry_run;
         let written: Vec<_> = setup.targets.iter().filter(is_written).collect();
-        let deployment = |target: &Target| &request.variants[target.variant as usize].deployment;
-        let against_author = |target: &&Target| reservations::against(&info.caller, deployment(target), &target.server);
+        let deployment = |target: &RolloutTarget| &request.variants[target.variant as usize].deployment;
+        let against_author =
+            |target: &&RolloutTarget| reservations::against(&info.caller, deployment(target), &target.server);
         let check_free = |reserved: &Reserved| {
-            let check =
-                |target: &&Target| reserved.check_free(&info.caller, deployment(target), &target.name, &target.server);
+            let check = |target: &&RolloutTarget| {
+                reserved.check_free(&info.caller, deployment(target), &target.name, &target.server)
+            };
             written.iter().try_for_each(check)
         };
         let new = NewRollout {
@@ -134,7 +136,11 @@ impl Rollouts {
     }
 
     /// Returns the clusters of all stages, if the caller may deploy to them and this executor has access to them.
-    async fn targets(&self, caller: Option<&Identity>, request: &Request) -> Result<Vec<Target>, Error> {
+    async fn targets(
+        &self,
+        caller: Option<&Identity>,
+        request: &PartialRolloutRequest,
+    ) -> Result<Vec<RolloutTarget>, Error> {
         let mut targets = Vec::new();
         let mut sources = Vec::new();
         let mut unusable = Vec::new();
@@ -144,7 +150,7 @@ impl Rollouts {
             let variant = request.planned.get(name).copied().unwrap_or_default();
             let source = setup::source(access);
             let context = permissions::context(name, &source).unwrap_or(UNNAMED).to_owned();
-            targets.push(Target {
+            targets.push(RolloutTarget {
                 name: name.clone(),
                 context,
                 server: String::new(),
@@ -187,7 +193,12 @@ fn with_approval(machine: &Machine) -> Vec<StageWithApproval> {
 }
 
 /// Returns what the store keeps of a rollout beside its log, each part with its name.
-fn parts(request: &Request, plans: Vec<Bytes>, setup: &Setup, caller: Option<StoredCaller>) -> Vec<(String, Bytes)> {
+fn parts(
+    request: &PartialRolloutRequest,
+    plans: Vec<Bytes>,
+    setup: &Setup,
+    caller: Option<StoredCaller>,
+) -> Vec<(String, Bytes)> {
     let mut parts: Vec<_> = (0..).map(setup::plan_part).zip(plans).collect();
     parts.push((SETUP.into(), setup.encode_to_vec().into()));
     parts.push((setup::CALLER.into(), caller.map(|caller| caller.before(&[])).unwrap_or_default()));
@@ -199,7 +210,10 @@ fn parts(request: &Request, plans: Vec<Bytes>, setup: &Setup, caller: Option<Sto
     parts
 }
 
-fn info(caller: Option<&Identity>, Request { strategy, variants, start, .. }: &Request) -> v1::RolloutInfo {
+fn info(
+    caller: Option<&Identity>,
+    PartialRolloutRequest { strategy, variants, start, .. }: &PartialRolloutRequest,
+) -> v1::RolloutInfo {
     let header = &variants[0].template.header;
     let version = variants[0].deployment.version.clone();
     v1::RolloutInfo {

@@ -18,20 +18,20 @@ use super::setup::{self, Setup};
 use crate::{
     engine::{
         callers::StoredCaller,
-        history::{History, Role},
+        history::{History, ProgramKind},
         intake::rollout::Template,
-        tail::{Attempt, Tail},
+        tail::{LogLength, LogReadResult},
     },
     in_use::InUse,
     rollout::{
-        Entry, Machine, Order, Purpose,
+        Machine, Purpose, RolloutCommand, RolloutLogEntry,
         notice::may_have_notice,
-        state::{Cluster, Part, Task, has_checks},
+        state::{ClusterTask, RolloutClusterEntry, RolloutPart, has_checks},
     },
     store::{
         self, Subscriber,
-        rollouts::{Change, Key, SETUP},
-        tasks::{Kind, NewTask},
+        rollouts::{RolloutCommit, RolloutKey, SETUP},
+        tasks::{NewTask, TaskKind},
     },
     telemetry::attributes,
 };
@@ -42,12 +42,12 @@ const BATCH: usize = 256;
 const CLAIMED_WITHIN: Duration = Duration::from_secs(3);
 
 pub(crate) struct Rollout {
-    pub(super) key: Key,
+    pub(super) key: RolloutKey,
     history: Arc<History>,
     wake: Arc<Notify>,
-    log: Mutex<Log>,
+    log: Mutex<RolloutLog>,
     /// Has the number of rows of the log in the store.
-    tail: Arc<Tail>,
+    tail: Arc<LogLength>,
     setup: OnceCell<Setup>,
     caller: OnceCell<Option<StoredCaller>>,
     /// The plans that tasks use at the moment, by variant.
@@ -56,7 +56,7 @@ pub(crate) struct Rollout {
 
 /// What is committed of a log.
 #[derive(Default)]
-pub(super) struct Log {
+pub(super) struct RolloutLog {
     pub(super) machine: Machine,
     /// A copy of `machine` on which the next decision is made, kept because copying takes long for a large fleet. It is taken out
     /// until the decision is committed, so that a failed commit leaves nothing behind.
@@ -69,13 +69,13 @@ pub(super) struct Log {
 
 /// A row of the log. This is a stored format.
 #[derive(Message)]
-struct Row {
+struct RolloutLogRow {
     #[prost(message, repeated, tag = "1")]
-    entries: Vec<Entry>,
+    entries: Vec<RolloutLogEntry>,
 }
 
-impl Log {
-    fn add(&mut self, entries: &[Entry]) {
+impl RolloutLog {
+    fn add(&mut self, entries: &[RolloutLogEntry]) {
         self.rows += 1;
         for entry in entries {
             self.machine.apply(entry);
@@ -97,15 +97,15 @@ pub(super) fn change(
     history: &History,
     before: &Machine,
     after: &Machine,
-    entries: &[Entry],
+    entries: &[RolloutLogEntry],
     is_of_command: bool,
-) -> Change {
-    let of_clusters = entries.iter().filter(|entry| matches!(entry.part, Some(Part::Cluster(_))));
+) -> RolloutCommit {
+    let of_clusters = entries.iter().filter(|entry| matches!(entry.part, Some(RolloutPart::Cluster(_))));
     let changed: BTreeSet<_> = of_clusters.map(|entry| entry.position).collect();
     let mut ended = Vec::new();
     let mut begun = Vec::new();
     for cluster in changed {
-        let former = before.clusters.get(cluster as usize).and_then(Cluster::task);
+        let former = before.clusters.get(cluster as usize).and_then(RolloutClusterEntry::task);
         let current = after.clusters[cluster as usize].task();
         if former == current {
             continue;
@@ -117,8 +117,8 @@ pub(super) fn change(
             begun.push(queued(cluster, task));
         }
     }
-    Change {
-        entries: Row { entries: entries.to_vec() }.encode_to_vec(),
+    RolloutCommit {
+        entries: RolloutLogRow { entries: entries.to_vec() }.encode_to_vec(),
         info: after.head.info.clone(),
         is_of_command,
         has_checks: after.stages.iter().any(has_checks),
@@ -130,32 +130,37 @@ pub(super) fn change(
 
 /// A rollout gets the webhooks of this executor with its first row, and with any later one that they might be told of, since
 /// they may be newer than the rollout. A command does not take over the rollout of a server that it pauses, nor the other way round.
-fn subscribers(history: &History, before: &Machine, entries: &[Entry], is_of_command: bool) -> Vec<Subscriber> {
-    let is_own = is_of_command == (history.role == Role::Command);
+fn subscribers(
+    history: &History,
+    before: &Machine,
+    entries: &[RolloutLogEntry],
+    is_of_command: bool,
+) -> Vec<Subscriber> {
+    let is_own = is_of_command == (history.role == ProgramKind::Command);
     let is_first = before.stages.is_empty();
     if is_own && (is_first || entries.iter().any(may_have_notice)) { history.subscribers() } else { Vec::new() }
 }
 
-fn queued(cluster: u32, Task { number, purpose }: Task) -> NewTask {
+fn queued(cluster: u32, ClusterTask { number, purpose }: ClusterTask) -> NewTask {
     let kind = match purpose {
-        Purpose::Soak => Kind::Soak,
-        Purpose::Recheck => Kind::Recheck,
-        Purpose::DryRun | Purpose::Deploy | Purpose::Test | Purpose::Prune | Purpose::RollBack => Kind::Run,
+        Purpose::Soak => TaskKind::Soak,
+        Purpose::Recheck => TaskKind::Recheck,
+        Purpose::DryRun | Purpose::Deploy | Purpose::Test | Purpose::Prune | Purpose::RollBack => TaskKind::Run,
     };
     NewTask { cluster, number, kind, is_urgent: purpose == Purpose::RollBack }
 }
 
 /// Logs and counts the states that committed entries have entered.
-pub(super) fn announce(history: &History, id: &str, before: &Machine, entries: &[Entry]) {
+pub(super) fn announce(history: &History, id: &str, before: &Machine, entries: &[RolloutLogEntry]) {
     // One commit can have several entries for a cluster, and each is compared with the one before.
     let mut latest = HashMap::new();
-    for Entry { position, part, .. } in entries {
+    for RolloutLogEntry { position, part, .. } in entries {
         match part {
-            Some(Part::Cluster(cluster)) => {
+            Some(RolloutPart::Cluster(cluster)) => {
                 let former = latest.insert(position, cluster).or(before.clusters.get(*position as usize));
                 announce_cluster(history, id, former.map(|former| &former.shown), &cluster.shown);
             }
-            Some(Part::Head(head)) if head.info.state != before.head.info.state => {
+            Some(RolloutPart::Head(head)) if head.info.state != before.head.info.state => {
                 let info = &head.info;
                 history.metrics.rollout_entered(info.state());
                 tracing::info!(
@@ -166,7 +171,7 @@ pub(super) fn announce(history: &History, id: &str, before: &Machine, entries: &
                     "the rollout has a new state"
                 );
             }
-            Some(Part::Head(_) | Part::Stage(_) | Part::StageWithChecks(_)) | None => {}
+            Some(RolloutPart::Head(_) | RolloutPart::Stage(_) | RolloutPart::StageWithChecks(_)) | None => {}
         }
     }
 }
@@ -187,7 +192,7 @@ fn announce_cluster(history: &History, id: &str, former: Option<&v1::RolloutClus
 }
 
 impl Rollout {
-    pub(super) fn new(key: Key, history: Arc<History>, wake: Arc<Notify>, tail: Arc<Tail>) -> Self {
+    pub(super) fn new(key: RolloutKey, history: Arc<History>, wake: Arc<Notify>, tail: Arc<LogLength>) -> Self {
         Self {
             key,
             history,
@@ -201,19 +206,22 @@ impl Rollout {
     }
 
     /// Returns the log with all that was committed before this call.
-    pub(super) async fn current(&self) -> Result<MutexGuard<'_, Log>, store::Error> {
+    pub(super) async fn current(&self) -> Result<MutexGuard<'_, RolloutLog>, store::Error> {
         let called = Some(Instant::now());
         self.read_if(|log| log.read_at < called).await
     }
 
     /// Returns the log as far as the last poll has seen it.
-    pub(super) async fn recent(&self) -> Result<MutexGuard<'_, Log>, store::Error> {
+    pub(super) async fn recent(&self) -> Result<MutexGuard<'_, RolloutLog>, store::Error> {
         // A store that was restored from a backup has fewer rows than this executor, so any difference needs a read.
-        let differs = |log: &Log| self.tail.length() != Some(log.rows.unsigned_abs());
+        let differs = |log: &RolloutLog| self.tail.length() != Some(log.rows.unsigned_abs());
         self.read_if(|log| log.rows == 0 || differs(log) || self.tail.has_failed()).await
     }
 
-    async fn read_if(&self, is_behind: impl FnOnce(&Log) -> bool) -> Result<MutexGuard<'_, Log>, store::Error> {
+    async fn read_if(
+        &self,
+        is_behind: impl FnOnce(&RolloutLog) -> bool,
+    ) -> Result<MutexGuard<'_, RolloutLog>, store::Error> {
         let mut log = self.log.lock().await;
         if is_behind(&log) {
             let sent = Instant::now();
@@ -224,30 +232,35 @@ impl Rollout {
         Ok(log)
     }
 
-    fn add_rows(&self, log: &mut Log, rows: Vec<Bytes>) -> Result<(), store::Error> {
+    fn add_rows(&self, log: &mut RolloutLog, rows: Vec<Bytes>) -> Result<(), store::Error> {
         for row in rows {
             log.add(&self.entries_of(row)?);
         }
         Ok(())
     }
 
-    fn entries_of(&self, row: Bytes) -> Result<Vec<Entry>, store::Error> {
-        match Row::decode(row) {
-            Ok(Row { entries }) if entries.iter().all(|entry| entry.part.is_some()) => Ok(entries),
+    fn entries_of(&self, row: Bytes) -> Result<Vec<RolloutLogEntry>, store::Error> {
+        match RolloutLogRow::decode(row) {
+            Ok(RolloutLogRow { entries }) if entries.iter().all(|entry| entry.part.is_some()) => Ok(entries),
             _ => Err(self.history.store.lost_of_rollout(&self.key, "log")),
         }
     }
 
     /// Reads the rows after the first `known` from the store. Unlike the copy in memory, they show what was committed together.
-    pub(super) async fn rows_after(&self, known: i64) -> Result<Vec<Vec<Entry>>, store::Error> {
+    pub(super) async fn rows_after(&self, known: i64) -> Result<Vec<Vec<RolloutLogEntry>>, store::Error> {
         let rows = self.history.counted(self.history.store.rollout_log(&self.key, known).await)?;
         rows.into_iter().map(|row| self.entries_of(row)).collect()
     }
 
     /// Takes the result of a request that has read the log to its end, and was `sent` at this time.
-    fn settle(&self, log: &mut Log, sent: Instant, result: Result<(), store::Error>) -> Result<(), store::Error> {
+    fn settle(
+        &self,
+        log: &mut RolloutLog,
+        sent: Instant,
+        result: Result<(), store::Error>,
+    ) -> Result<(), store::Error> {
         if result == Err(store::Error::Fenced) {
-            *log = Log::default();
+            *log = RolloutLog::default();
             return Err(store::Error::Unavailable(format!(
                 "the store has lost events of rollout {}; try again",
                 self.key.id
@@ -262,7 +275,7 @@ impl Rollout {
     /// Commits what `decide` makes of the rollout's latest state, and returns the rollout after that.
     pub(super) async fn commit(
         &self,
-        decide: impl FnOnce(&mut Machine, SystemTime) -> Vec<Entry> + Send,
+        decide: impl FnOnce(&mut Machine, SystemTime) -> Vec<RolloutLogEntry> + Send,
     ) -> Result<v1::RolloutInfo, store::Error> {
         let is_of_command = self.setup().await?.is_of_command;
         let mut log = self.log.lock().await;
@@ -297,7 +310,11 @@ impl Rollout {
         let attempt = || async move {
             let log = self.recent().await?;
             let events: Vec<_> = log.events.iter().skip(after as usize).take(BATCH).cloned().collect();
-            Ok(if events.is_empty() && !log.machine.has_ended() { Attempt::UpToDate } else { Attempt::Found(events) })
+            Ok(if events.is_empty() && !log.machine.has_ended() {
+                LogReadResult::UpToDate
+            } else {
+                LogReadResult::Found(events)
+            })
         };
         self.tail.follow(attempt).await
     }
@@ -324,7 +341,7 @@ impl Rollout {
 
     /// Pauses a rollout that comes from a backup: it may have been stopped since, for a good reason.
     pub(super) async fn pause_if_restored(&self) -> Result<(), store::Error> {
-        let is_restored = |log: &Log| {
+        let is_restored = |log: &RolloutLog| {
             let info = &log.machine.head.info;
             let waits_for_person = info.state() == RolloutState::Paused && !info.interrupted;
             log.changed_at() < self.history.restored_at && !waits_for_person
@@ -332,7 +349,7 @@ impl Rollout {
         if self.history.restored_at.is_some() && is_restored(&*self.current().await?) {
             let reason =
                 "the store was restored from a backup (--restored-at), so it may have got further than it shows";
-            let pause = Order::Pause { reason: reason.into() };
+            let pause = RolloutCommand::Pause { reason: reason.into() };
             self.commit(|machine, now| machine.order(&pause, "", now).unwrap_or_default()).await?;
         }
         Ok(())

@@ -12,14 +12,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
-use super::{Rollouts, log::Rollout, run, soak, task::Work};
+use super::{Rollouts, log::Rollout, run, soak, task::RolloutWork};
 use crate::{
     engine::{claims::term, error::Error, tail::POLL},
-    rollout::outcome::Outcome,
+    rollout::outcome::TaskOutcome,
     store::{
         self,
         rollouts::By,
-        tasks::{Deferred, Kind, Task},
+        tasks::{Deferred, StoredTask, TaskKind},
     },
     telemetry::attributes,
 };
@@ -39,7 +39,7 @@ const KEPT_FOR: Duration = Duration::from_secs(5);
 
 struct Queue {
     rollouts: Arc<Rollouts>,
-    running: BTreeMap<Task, AbortOnDropHandle<()>>,
+    running: BTreeMap<StoredTask, AbortOnDropHandle<()>>,
     /// The rollouts that are kept in memory, by their number, each with the last time that it had a task here.
     kept: BTreeMap<i64, (Arc<Rollout>, Instant)>,
     renewed: Instant,
@@ -77,9 +77,9 @@ impl Queue {
         }
         let limit = |kind| match kind {
             // The other half of the executor's runs stays free for callers of Execute.
-            Kind::Run => engine.runs.most.div_ceil(2),
-            Kind::Soak => SOAKS,
-            Kind::Recheck => RECHECKS,
+            TaskKind::Run => engine.runs.most.div_ceil(2),
+            TaskKind::Soak => SOAKS,
+            TaskKind::Recheck => RECHECKS,
         };
         let mut own = BTreeSet::new();
         let queues = queues.lock().expect("nothing panics while it holds the lock").clone();
@@ -98,7 +98,7 @@ impl Queue {
         Ok(())
     }
 
-    async fn rollout_of(&self, task: Task) -> Result<Arc<Rollout>, store::Error> {
+    async fn rollout_of(&self, task: StoredTask) -> Result<Arc<Rollout>, store::Error> {
         if let Some((rollout, _)) = self.kept.get(&task.rollout) {
             return Ok(rollout.clone());
         }
@@ -111,7 +111,7 @@ impl Queue {
 /// Does a task, and tries again as long as something fails that says nothing about its cluster.
 ///
 /// A task whose obstacle may last goes back to the queue. It would otherwise keep its place in the executor from other rollouts.
-async fn perform(rollouts: Arc<Rollouts>, rollout: Arc<Rollout>, task: Task) {
+async fn perform(rollouts: Arc<Rollouts>, rollout: Arc<Rollout>, task: StoredTask) {
     let history = &rollouts.history;
     let mut logged = String::new();
     loop {
@@ -148,30 +148,30 @@ enum Attempted {
     Waits,
 }
 
-async fn attempt(rollouts: &Rollouts, rollout: &Rollout, task: Task) -> Result<Attempted, Error> {
-    let Some(work) = Work::load(rollouts, rollout, task).await? else { return Ok(Attempted::Ended) };
+async fn attempt(rollouts: &Rollouts, rollout: &Rollout, task: StoredTask) -> Result<Attempted, Error> {
+    let Some(work) = RolloutWork::load(rollouts, rollout, task).await? else { return Ok(Attempted::Ended) };
     let working = async {
         let ended = match task.kind {
-            Kind::Run => run::carry_out(&work).await,
-            Kind::Soak | Kind::Recheck => soak::watch(&work).await,
+            TaskKind::Run => run::carry_out(&work).await,
+            TaskKind::Soak | TaskKind::Recheck => soak::watch(&work).await,
         };
         let report = match ended {
             Ok(report) => report,
             Err(error) => work.report_of("", work.judge(error)?),
         };
         match &report.outcome {
-            Outcome::Waits(_) => {
+            TaskOutcome::Waits(_) => {
                 // The texts of errors may differ at each attempt, and must not fill the log.
                 if !work.cluster.has_begun_to_wait() {
                     work.commit(&report).await?;
                 }
                 return Ok(Attempted::Waits);
             }
-            Outcome::Failed(why, _)
-            | Outcome::Unknown(why, _)
-            | Outcome::Superseded(why)
-            | Outcome::UnknownOwnRun(why)
-            | Outcome::Denied(why) => {
+            TaskOutcome::Failed(why, _)
+            | TaskOutcome::Unknown(why, _)
+            | TaskOutcome::Superseded(why)
+            | TaskOutcome::UnknownOwnRun(why)
+            | TaskOutcome::Denied(why) => {
                 crate::telemetry::errors::mark(&work.span, why);
             }
             _ => {}

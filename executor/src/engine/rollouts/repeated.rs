@@ -5,8 +5,8 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use switchyard_proto::v1;
 
-use super::setup::{Setup, Target};
-use crate::engine::intake::rollout::{Request, Template};
+use super::setup::{RolloutTarget, Setup};
+use crate::engine::intake::rollout::{PartialRolloutRequest, Template};
 
 /// How a request compares with the one that has started an open rollout.
 pub(super) enum Likeness {
@@ -18,7 +18,7 @@ pub(super) enum Likeness {
 
 pub(super) fn compare(open: &Setup, new: &Setup) -> Likeness {
     // A cluster has no URL if it was down when a chart was rendered, and that may be so for only one of the requests.
-    let has_moved = |(before, now): (&Target, &Target)| {
+    let has_moved = |(before, now): (&RolloutTarget, &RolloutTarget)| {
         !before.server.is_empty() && !now.server.is_empty() && before.server != now.server
     };
     if open.author != new.author || open.join_digest.is_empty() {
@@ -31,7 +31,7 @@ pub(super) fn compare(open: &Setup, new: &Setup) -> Likeness {
 }
 
 /// Returns what requests with the same request id must have in common.
-pub(super) fn digest(strategy: &v1::Strategy, plans: &[Bytes], targets: &[Target]) -> Vec<u8> {
+pub(super) fn digest(strategy: &v1::Strategy, plans: &[Bytes], targets: &[RolloutTarget]) -> Vec<u8> {
     let mut digest = of_strategy(strategy);
     for plan in plans {
         digest.update(plan);
@@ -43,14 +43,16 @@ pub(super) fn digest(strategy: &v1::Strategy, plans: &[Bytes], targets: &[Target
 }
 
 /// Returns what a request must have in common with a rollout to join it, besides the caller and the API servers.
-pub(super) fn join_digest(request: &Request, targets: &[Target]) -> Vec<u8> {
+pub(super) fn join_digest(request: &PartialRolloutRequest, targets: &[RolloutTarget]) -> Vec<u8> {
     let join = request.join.clone().unwrap_or_default();
     let compares_plans = join.source_digest.is_empty();
     let mut digest = of_strategy(&request.strategy);
     digest.update(join.encode_length_delimited_to_vec());
     for target in targets {
         let variant = if compares_plans { target.variant } else { 0 };
-        digest.update(Target { server: String::new(), variant, ..target.clone() }.encode_length_delimited_to_vec());
+        digest.update(
+            RolloutTarget { server: String::new(), variant, ..target.clone() }.encode_length_delimited_to_vec(),
+        );
     }
     if compares_plans {
         for variant in &request.variants {

@@ -12,25 +12,25 @@ use tracing::Instrument as _;
 
 use super::{
     soak,
-    task::{Work, link},
+    task::{RolloutWork, link},
 };
 use crate::{
     engine::{
         child::FOLLOWED_BY,
         error::Error,
-        feed::{End, Feed},
+        feed::{Feed, FeedEnd},
         permissions::request_key,
         permits::CancelPermit,
         preflight::Preflight,
-        runs::Follower,
+        runs::RunFollower,
     },
-    plan::{self, Expected, Plan},
+    plan::{self, ExpectedTokens, Plan},
     policy::{deployment::Deployment, resume::inherited},
     rollout::{
-        Purpose, Report,
-        awaited::Awaited,
+        Purpose, TaskReport,
+        awaited::WaitReasons,
         notes::Notes,
-        outcome::{Left, Outcome, STOPPED},
+        outcome::{ClusterChangeState, STOPPED, TaskOutcome},
     },
     store,
 };
@@ -43,27 +43,27 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(200);
 
 /// Returns the task's last report.
-pub(super) async fn carry_out(work: &Work<'_>) -> Result<Report, Error> {
-    let Work { engine, history, .. } = work;
+pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Error> {
+    let RolloutWork { engine, history, .. } = work;
     let key = request_key(&work.head.info.caller, &work.request_id());
     // An earlier attempt of this executor may still be starting the run.
     drop(engine.runs.lock_request(&key).await);
     let trace = work.root_span();
     link(&work.span, &trace);
     let follower = match history.counted(history.store.requested(&key).await)? {
-        Some(run) => Follower::elsewhere(run.run_id),
+        Some(run) => RunFollower::elsewhere(run.run_id),
         None if work.may_start => Box::pin(start(work)).instrument(trace.clone()).await?,
-        None => return Ok(work.report_of("", Outcome::Interrupted(Left::Untouched))),
+        None => return Ok(work.report_of("", TaskOutcome::Interrupted(ClusterChangeState::Untouched))),
     };
     let run_id = follower.run_id();
-    let awaited = watch::Sender::new(Awaited::default());
+    let awaited = watch::Sender::new(WaitReasons::default());
     let events = tokio::select! {
         events = read(engine.follow(&follower), |event| awaited.send_modify(|awaited| awaited.take(event))) => events?,
         never = attend(work, CancelPermit::of(&follower), awaited.subscribe()) => match never {},
     };
-    let mut outcome = Outcome::of(work.purpose, &events);
+    let mut outcome = TaskOutcome::of(work.purpose, &events);
     let mut checks = Vec::new();
-    if let Outcome::Checked(preview) = &mut outcome {
+    if let TaskOutcome::Checked(preview) = &mut outcome {
         if !preview.is_refused() && !work.settings.checks.is_empty() {
             checks = Box::pin(soak::try_checks(work)).await?;
             preview.take_checks(&checks);
@@ -73,12 +73,12 @@ pub(super) async fn carry_out(work: &Work<'_>) -> Result<Report, Error> {
         preview.recorded_run = record.map(|record| record.run).unwrap_or_default();
     }
     if work.purpose == Purpose::Test
-        && matches!(outcome, Outcome::Done)
+        && matches!(outcome, TaskOutcome::Done)
         && let Err(warning) = Box::pin(soak::record_passed(work)).await
     {
-        work.report(run_id, Outcome::Warned(warning)).await?;
+        work.report(run_id, TaskOutcome::Warned(warning)).await?;
     }
-    let mut report = Report { checks, ..work.report_of(run_id, outcome) };
+    let mut report = TaskReport { checks, ..work.report_of(run_id, outcome) };
     if work.purpose != Purpose::DryRun {
         let is_pruned_later = work.purpose != Purpose::Prune && work.cluster.removals > 0;
         report.notes = Some(Notes::of(&events, is_pruned_later));
@@ -94,7 +94,7 @@ fn has_passed(record: &Deployment) -> bool {
     }
 }
 
-async fn start(work: &Work<'_>) -> Result<Follower, Error> {
+async fn start(work: &RolloutWork<'_>) -> Result<RunFollower, Error> {
     let engine = work.engine;
     let caller = work.caller().await?;
     // If there is no room for another run, the task waits. Trying to start would count a refusal, and lock the cluster for nothing.
@@ -113,11 +113,11 @@ async fn start(work: &Work<'_>) -> Result<Follower, Error> {
 }
 
 /// Returns the states in which a dry run has found the plan's objects.
-fn expected(plan: &Plan, dry_run: Vec<Event>) -> Expected {
+fn expected(plan: &Plan, dry_run: Vec<Event>) -> ExpectedTokens {
     let direct = plan.steps.iter_enumerated().filter(|(_, step)| matches!(step.first(), plan::Work::Direct(_)));
     let positions: HashMap<_, _> = direct.map(|(ix, step)| (&step.id, ix)).collect();
     let only_cluster = 0.into();
-    let mut expected = Expected::default();
+    let mut expected = ExpectedTokens::default();
     for event in dry_run {
         if let Event::TargetResult(result) = event
             && !result.observed.is_empty()
@@ -130,8 +130,8 @@ fn expected(plan: &Plan, dry_run: Vec<Event>) -> Expected {
 }
 
 /// Returns the checkpoints with which a prune or a rollback goes on from the run that has deployed.
-async fn inheritance(work: &Work<'_>) -> Result<Vec<Bytes>, Error> {
-    let Work { history, cluster, head, .. } = work;
+async fn inheritance(work: &RolloutWork<'_>) -> Result<Vec<Bytes>, Error> {
+    let RolloutWork { history, cluster, head, .. } = work;
     let reverts = match work.purpose {
         Purpose::Prune => None,
         Purpose::RollBack if cluster.shown.failed => Some(cluster.shown.cause.clone()),
@@ -148,7 +148,7 @@ async fn inheritance(work: &Work<'_>) -> Result<Vec<Bytes>, Error> {
     Ok([vec![inherited::of_record(before.as_ref())], rest].concat())
 }
 
-async fn ended(work: &Work<'_>, run_id: &str) -> Result<Vec<Event>, Error> {
+async fn ended(work: &RolloutWork<'_>, run_id: &str) -> Result<Vec<Event>, Error> {
     read(Feed::of(work.engine.clone(), run_id.into(), None), |_| {}).await
 }
 
@@ -158,10 +158,10 @@ async fn read(mut feed: Feed, each: impl Fn(&Event)) -> Result<Vec<Event>, Error
     loop {
         match feed.next().await {
             Ok(events) => all.extend(events.iter().filter_map(|event| event.message().ok()?.event).inspect(&each)),
-            Err(End::Complete | End::Broken) => return Ok(all),
-            Err(End::Elsewhere) => return Err(Error::ShuttingDown),
-            Err(End::Store(error)) => return Err(error.into()),
-            Err(End::UnknownRun | End::UnknownSequence { .. }) => {
+            Err(FeedEnd::Complete | FeedEnd::Broken) => return Ok(all),
+            Err(FeedEnd::Elsewhere) => return Err(Error::ShuttingDown),
+            Err(FeedEnd::Store(error)) => return Err(error.into()),
+            Err(FeedEnd::UnknownRun | FeedEnd::UnknownSequence { .. }) => {
                 return Err(store::Error::Unreadable(format!("run {} is no longer in the store", feed.run_id)).into());
             }
         }
@@ -170,7 +170,7 @@ async fn read(mut feed: Feed, each: impl Fn(&Event)) -> Result<Vec<Event>, Error
 
 /// Lists a run that takes a while, reports what it waits for, and cancels it if the rollout no longer wants it. What fails is tried
 /// again at the next look.
-async fn attend(work: &Work<'_>, permit: CancelPermit, awaited: watch::Receiver<Awaited>) -> Infallible {
+async fn attend(work: &RolloutWork<'_>, permit: CancelPermit, awaited: watch::Receiver<WaitReasons>) -> Infallible {
     let began = Instant::now();
     // Dry runs are listed only at their end, since a large fleet would have a commit for each.
     let is_listed_early = work.purpose != Purpose::DryRun;
@@ -185,7 +185,7 @@ async fn attend(work: &Work<'_>, permit: CancelPermit, awaited: watch::Receiver<
         }
         let waits_for = awaited.borrow().line();
         let is_due = reported.as_ref() != Some(&waits_for) && Instant::now() >= next_report;
-        if is_due && work.report(run_id, Outcome::Running { waits_for: waits_for.clone() }).await.is_ok() {
+        if is_due && work.report(run_id, TaskOutcome::Running { waits_for: waits_for.clone() }).await.is_ok() {
             reported = Some(waits_for);
             // The pause grows, so that a count of replicas that changes for an hour does not fill the rollout's log.
             next_report = Instant::now() + (began.elapsed() / 4).min(LONGEST_PAUSE);

@@ -20,8 +20,8 @@ use crate::{
         preflight::{MAX_INFO, for_caller},
         state::Engine,
     },
-    kubernetes::client::{access::Source, without_credentials},
-    rollout::Order,
+    kubernetes::client::{access::AccessSource, without_credentials},
+    rollout::RolloutCommand,
 };
 
 /// Names of the stored parts that are erased at the end.
@@ -39,7 +39,7 @@ pub(super) fn access_part(cluster: usize) -> String {
 pub(super) struct Setup {
     /// In the order of the rollout's clusters.
     #[prost(message, repeated, tag = "1")]
-    pub(super) targets: Vec<Target>,
+    pub(super) targets: Vec<RolloutTarget>,
     /// The trace of each stage.
     #[prost(string, repeated, tag = "2")]
     pub(super) traceparents: Vec<String>,
@@ -76,7 +76,7 @@ pub(super) struct StageWithApproval {
 }
 
 #[derive(Clone, Message)]
-pub(super) struct Target {
+pub(super) struct RolloutTarget {
     #[prost(string, tag = "1")]
     pub(super) name: String,
     /// The executor's context for the cluster; empty if the request came with a kubeconfig.
@@ -107,28 +107,36 @@ impl Setup {
     /// Returns the permissions with which the approver of a stage may read the rollout.
     pub(super) fn needed_to_review(&self, stage: &StageWithApproval) -> Vec<Permission> {
         let targets = &self.targets[stage.start as usize..stage.end as usize];
-        let on = |target: &Target| [Verb::Approve, Verb::Get].map(|verb| permissions::on(verb, &target.context));
+        let on = |target: &RolloutTarget| [Verb::Approve, Verb::Get].map(|verb| permissions::on(verb, &target.context));
         targets.iter().flat_map(on).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Returns the permissions that the caller `by` needs for an order. `current` are the clusters of the current stage.
-    pub(super) fn needed_for(&self, order: &Order, by: &str, current: Range<usize>, dry_run: bool) -> Vec<Permission> {
+    pub(super) fn needed_for(
+        &self,
+        order: &RolloutCommand,
+        by: &str,
+        current: Range<usize>,
+        dry_run: bool,
+    ) -> Vec<Permission> {
         let to_steer = || self.origin().needs(by, Verb::Cancel);
         let needed: BTreeSet<_> = match order {
-            Order::Approve { .. } => {
+            RolloutCommand::Approve { .. } => {
                 self.targets[current].iter().map(|target| permissions::on(Verb::Approve, &target.context)).collect()
             }
             // The runs go on with the rights of the author, so the permission to deploy on the same clusters is not enough.
-            Order::Resume(_) | Order::ResumeIfInterrupted => {
+            RolloutCommand::Resume(_) | RolloutCommand::ResumeIfInterrupted => {
                 self.targets.iter().map(|target| target.needs(dry_run)).chain(to_steer()).collect()
             }
-            Order::Pause { .. } | Order::Interrupt { .. } | Order::Abort { .. } => to_steer().into_iter().collect(),
+            RolloutCommand::Pause { .. } | RolloutCommand::Interrupt { .. } | RolloutCommand::Abort { .. } => {
+                to_steer().into_iter().collect()
+            }
         };
         needed.into_iter().collect()
     }
 }
 
-impl Target {
+impl RolloutTarget {
     /// Returns what the author of a rollout needs for all its runs on this cluster.
     pub(super) fn needs(&self, dry_run: bool) -> Permission {
         let verb = if dry_run { Verb::Compare } else { Verb::Deploy };
@@ -141,7 +149,7 @@ impl Target {
     }
 
     /// Returns the URL that this executor has for the cluster, without contacting it.
-    pub(super) async fn locate(&self, engine: &Engine, source: &Source) -> Result<String, Error> {
+    pub(super) async fn locate(&self, engine: &Engine, source: &AccessSource) -> Result<String, Error> {
         let url = engine.access.url(&self.name, source).await;
         let unusable = |why: String| Error::Unusable(vec![(self.name.clone(), why)]);
         let server = without_credentials(&url.map_err(|error| unusable(for_caller(engine, error).to_string()))?);
@@ -175,10 +183,10 @@ pub(super) fn flags(engine: &Engine, prometheus: &v1::Prometheus) -> Vec<String>
     flags
 }
 
-pub(super) fn source(access: Option<&v1::ClusterAccess>) -> Source {
+pub(super) fn source(access: Option<&v1::ClusterAccess>) -> AccessSource {
     match access.and_then(|access| access.source.clone()) {
-        Some(cluster_access::Source::Kubeconfig(text)) => Source::Kubeconfig(text),
-        Some(cluster_access::Source::Context(context)) => Source::Context(context),
-        None => Source::Name,
+        Some(cluster_access::Source::Kubeconfig(text)) => AccessSource::Kubeconfig(text),
+        Some(cluster_access::Source::Context(context)) => AccessSource::Context(context),
+        None => AccessSource::Name,
     }
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use switchyard_proto::v1::CheckResult;
 use tokio::time::{Instant, sleep};
 
-use super::{task::Work, watched::Watched};
+use super::{task::RolloutWork, watched::SoakContext};
 use crate::{
     engine::error::Error,
     rollout::{
-        Purpose, Report,
+        Purpose, TaskReport,
         checks::Checks,
-        outcome::{Left, Outcome, add_warning},
-        soak::{Ending, Soak},
+        outcome::{ClusterChangeState, TaskOutcome, add_warning},
+        soak::{Soak, SoakFailure},
     },
 };
 
@@ -21,7 +21,7 @@ const PARTS: u32 = 10;
 
 /// A soak in progress in this executor.
 struct Soaking<'a> {
-    watched: Watched<'a>,
+    watched: SoakContext<'a>,
     soak: Soak,
     /// When this executor has taken it up, and how much of it was done by then.
     began: Instant,
@@ -31,28 +31,28 @@ struct Soaking<'a> {
 }
 
 /// Returns the task's last report.
-pub(super) async fn watch(work: &Work<'_>) -> Result<Report, Error> {
+pub(super) async fn watch(work: &RolloutWork<'_>) -> Result<TaskReport, Error> {
     let duration = |duration: Option<prost_types::Duration>| Duration::try_from(duration.unwrap_or_default());
     let length = duration(work.settings.soak).unwrap_or_default();
-    let watched = Watched::new(work).await?;
+    let watched = SoakContext::new(work).await?;
     let planned = work.settings.checks.clone();
     if work.purpose == Purpose::Recheck {
         // This is the last look of a soak. Restarts and failures before it do not count: a single one in days of waiting is no reason
         // to go back.
         let length = if planned.is_empty() { Duration::ZERO } else { length };
-        let soak = Soak::new(length, watched.patience, length, None, Checks::new(planned, Vec::new()));
+        let soak = Soak::new(length, watched.health_timeout, length, None, Checks::new(planned, Vec::new()));
         return Soaking::new(watched, soak).recheck().await;
     }
     let shown = &work.cluster.shown;
     let soaked = duration(shown.soaked).unwrap_or_default();
     let checks = Checks::new(planned, shown.checks.clone());
-    let soak = Soak::new(length, watched.patience, soaked, work.cluster.counters.clone(), checks);
+    let soak = Soak::new(length, watched.health_timeout, soaked, work.cluster.counters.clone(), checks);
     Soaking::new(watched, soak).soak(length).await
 }
 
 /// Evaluates all checks of a cluster once, for its dry run.
-pub(super) async fn try_checks(work: &Work<'_>) -> Result<Vec<CheckResult>, Error> {
-    let watched = Watched::new(work).await?;
+pub(super) async fn try_checks(work: &RolloutWork<'_>) -> Result<Vec<CheckResult>, Error> {
+    let watched = SoakContext::new(work).await?;
     let cluster = watched.connect().await;
     let cluster = cluster.map_err(|error| Error::Unusable(vec![(work.target.name.clone(), error.to_string())]))?;
     let results = watched.queries.evaluate(&cluster, Duration::MAX).await;
@@ -61,8 +61,8 @@ pub(super) async fn try_checks(work: &Work<'_>) -> Result<Vec<CheckResult>, Erro
 }
 
 /// Records on the cluster that its revision has passed its tests. The error is a warning, since the cluster has passed all the same.
-pub(super) async fn record_passed(work: &Work<'_>) -> Result<(), String> {
-    let watched = Watched::new(work).await.map_err(|error| not_recorded(&error.to_string()))?;
+pub(super) async fn record_passed(work: &RolloutWork<'_>) -> Result<(), String> {
+    let watched = SoakContext::new(work).await.map_err(|error| not_recorded(&error.to_string()))?;
     watched.record_passed().await.map_err(|why| not_recorded(&watched.mask(&why)))
 }
 
@@ -74,31 +74,31 @@ fn not_recorded(why: &str) -> String {
 }
 
 impl<'a> Soaking<'a> {
-    fn new(watched: Watched<'a>, soak: Soak) -> Self {
+    fn new(watched: SoakContext<'a>, soak: Soak) -> Self {
         Self { watched, began: Instant::now(), soaked_before: soak.soaked, soak, has_news: false }
     }
 
     /// Waits for one healthy look.
-    async fn recheck(mut self) -> Result<Report, Error> {
-        let mut is_doubt_reported = false;
+    async fn recheck(mut self) -> Result<TaskReport, Error> {
+        let mut is_wait_reason_reported = false;
         loop {
             if let Some(outcome) = self.look("before the next stage").await? {
                 return Ok(self.report_of(outcome));
             }
             if self.soak.has_passed() {
-                return Ok(self.report_of(Outcome::Done));
+                return Ok(self.report_of(TaskOutcome::Done));
             }
-            if !is_doubt_reported || self.has_news {
-                is_doubt_reported = self.report_doubt().await;
+            if !is_wait_reason_reported || self.has_news {
+                is_wait_reason_reported = self.report_wait_reason().await;
             }
             sleep(self.soak.interval).await;
         }
     }
 
-    async fn soak(mut self, length: Duration) -> Result<Report, Error> {
+    async fn soak(mut self, length: Duration) -> Result<TaskReport, Error> {
         let work = self.watched.work;
         let mut reported = None;
-        let mut is_doubt_reported = !work.cluster.shown.waits_for.is_empty();
+        let mut is_wait_reason_reported = !work.cluster.shown.waits_for.is_empty();
         // A soak that goes on after a pause or in another executor keeps its warning.
         if self.soak.counters.is_some() {
             self.soak.warning.clone_from(&work.cluster.shown.warning);
@@ -117,25 +117,25 @@ impl<'a> Soaking<'a> {
                 return Ok(self.report_of(self.progress()));
             }
             let has_progress = reported.is_none_or(|reported| self.soak.soaked >= reported + length / PARTS);
-            let has_recovered = is_doubt_reported && self.soak.doubt().is_none();
+            let has_recovered = is_wait_reason_reported && self.soak.wait_reason().is_none();
             let is_report_due = self.soak.counters.is_some() && (has_progress || has_recovered || self.has_news);
             if is_report_due && self.report(self.progress()).await {
                 reported = Some(self.soak.soaked);
-                is_doubt_reported = false;
+                is_wait_reason_reported = false;
             }
-            if !is_doubt_reported {
-                is_doubt_reported = self.report_doubt().await;
+            if !is_wait_reason_reported {
+                is_wait_reason_reported = self.report_wait_reason().await;
             }
             sleep(self.soak.interval).await;
         }
     }
 
     /// Has the soak judge one look. Returns the outcome if the cluster does not pass, whose cause begins with `when`.
-    async fn look(&mut self, when: &str) -> Result<Option<Outcome>, Error> {
+    async fn look(&mut self, when: &str) -> Result<Option<TaskOutcome>, Error> {
         let look = self.watched.look(self.soaked_before + self.began.elapsed()).await?;
         let mut judged = self.soak.take(look.as_ref(), Instant::now().into_std());
         if self.soak.lacks_details
-            && let Err(Ending::Harm(why)) = &mut judged
+            && let Err(SoakFailure::Regression(why)) = &mut judged
         {
             *why += &self.watched.wait_for_details().await.unwrap_or_default();
         }
@@ -145,23 +145,23 @@ impl<'a> Soaking<'a> {
         let cause = |why: String| format!("{when}, {}", self.watched.mask(&why));
         Ok(match judged {
             Ok(()) => None,
-            Err(Ending::Harm(why)) => Some(Outcome::Failed(cause(why), Left::Changed)),
-            Err(Ending::Unknown(why)) => Some(Outcome::Unknown(cause(why), Left::Changed)),
+            Err(SoakFailure::Regression(why)) => Some(TaskOutcome::Failed(cause(why), ClusterChangeState::Changed)),
+            Err(SoakFailure::Unknown(why)) => Some(TaskOutcome::Unknown(cause(why), ClusterChangeState::Changed)),
         })
     }
 
-    fn progress(&self) -> Outcome {
+    fn progress(&self) -> TaskOutcome {
         let Soak { soaked, counters, warning, .. } = &self.soak;
         let counters = counters.clone().unwrap_or_default();
-        Outcome::Watched { soaked: *soaked, counters, warning: self.watched.mask(warning) }
+        TaskOutcome::Watched { soaked: *soaked, counters, warning: self.watched.mask(warning) }
     }
 
-    fn report_of(&self, outcome: Outcome) -> Report {
-        Report { checks: self.soak.checks.results.clone(), ..self.watched.work.report_of("", outcome) }
+    fn report_of(&self, outcome: TaskOutcome) -> TaskReport {
+        TaskReport { checks: self.soak.checks.results.clone(), ..self.watched.work.report_of("", outcome) }
     }
 
     /// Returns whether the store has taken the outcome.
-    async fn report(&mut self, outcome: Outcome) -> bool {
+    async fn report(&mut self, outcome: TaskOutcome) -> bool {
         let is_stored = self.watched.work.commit(&self.report_of(outcome)).await.is_ok();
         if is_stored {
             self.has_news = false;
@@ -170,8 +170,8 @@ impl<'a> Soaking<'a> {
     }
 
     /// Returns whether there is a doubt, and the store has taken it.
-    async fn report_doubt(&mut self) -> bool {
-        let Some(why) = self.soak.doubt() else { return false };
-        self.report(Outcome::Waits(self.watched.mask(why))).await
+    async fn report_wait_reason(&mut self) -> bool {
+        let Some(why) = self.soak.wait_reason() else { return false };
+        self.report(TaskOutcome::Waits(self.watched.mask(why))).await
     }
 }

@@ -19,7 +19,7 @@ use tracing::{Span, field::Empty};
 use super::{
     Rollouts,
     log::Rollout,
-    setup::{self, Target},
+    setup::{self, RolloutTarget},
 };
 use crate::{
     engine::{
@@ -33,27 +33,27 @@ use crate::{
     kubernetes::locks::TIMES,
     plan::ON_CLUSTER,
     rollout::{
-        Purpose, Report,
-        outcome::{Left, Outcome},
-        state::{Cluster, Head},
+        Purpose, TaskReport,
+        outcome::{ClusterChangeState, TaskOutcome},
+        state::{RolloutClusterEntry, RolloutHead},
     },
-    store::{self, tasks::Task},
+    store::{self, tasks::StoredTask},
     telemetry::attributes,
 };
 
 /// Longest time for which a rollback waits for a cluster that cannot be used. The earlier stages keep the bad version meanwhile.
-const PATIENCE_OF_ROLLBACK: Duration = Duration::from_secs(30);
+const ROLLBACK_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A task, with the state of its rollout when the work began.
-pub(super) struct Work<'a> {
+pub(super) struct RolloutWork<'a> {
     pub(super) engine: &'a Arc<Engine>,
     pub(super) history: &'a History,
     pub(super) rollout: &'a Rollout,
-    pub(super) task: Task,
+    pub(super) task: StoredTask,
     pub(super) purpose: Purpose,
-    pub(super) target: &'a Target,
-    pub(super) head: Head,
-    pub(super) cluster: Cluster,
+    pub(super) target: &'a RolloutTarget,
+    pub(super) head: RolloutHead,
+    pub(super) cluster: RolloutClusterEntry,
     pub(super) settings: v1::PlannedStage,
     pub(super) is_reviewed: bool,
     pub(super) may_start: bool,
@@ -71,9 +71,13 @@ pub(super) fn link(one: &Span, other: &Span) {
     }
 }
 
-impl<'a> Work<'a> {
+impl<'a> RolloutWork<'a> {
     /// Returns `None` if the task has ended.
-    pub(super) async fn load(rollouts: &'a Rollouts, rollout: &'a Rollout, task: Task) -> Result<Option<Self>, Error> {
+    pub(super) async fn load(
+        rollouts: &'a Rollouts,
+        rollout: &'a Rollout,
+        task: StoredTask,
+    ) -> Result<Option<Self>, Error> {
         rollout.pause_if_restored().await?;
         let setup = rollout.setup().await?;
         let ix = task.cluster as usize;
@@ -129,16 +133,16 @@ impl<'a> Work<'a> {
         )
     }
 
-    pub(super) async fn report(&self, run_id: &str, outcome: Outcome) -> Result<(), store::Error> {
+    pub(super) async fn report(&self, run_id: &str, outcome: TaskOutcome) -> Result<(), store::Error> {
         self.commit(&self.report_of(run_id, outcome)).await
     }
 
-    pub(super) fn report_of(&self, run_id: &str, outcome: Outcome) -> Report {
+    pub(super) fn report_of(&self, run_id: &str, outcome: TaskOutcome) -> TaskReport {
         let cluster = self.task.cluster as usize;
-        Report { cluster, task: self.task.number, run_id: run_id.into(), outcome, notes: None, checks: Vec::new() }
+        TaskReport { cluster, task: self.task.number, run_id: run_id.into(), outcome, notes: None, checks: Vec::new() }
     }
 
-    pub(super) async fn commit(&self, report: &Report) -> Result<(), store::Error> {
+    pub(super) async fn commit(&self, report: &TaskReport) -> Result<(), store::Error> {
         self.rollout.commit(|machine, now| machine.report(report, now)).await.map(drop)
     }
 
@@ -169,7 +173,7 @@ impl<'a> Work<'a> {
 
     /// Returns the runs that the cluster's record may name; `None` before the first dry run has read the record.
     fn known_runs(&self) -> Option<Vec<String>> {
-        let Cluster { shown, first_dry_run, run_before_rollout, deployed_by, .. } = &self.cluster;
+        let RolloutClusterEntry { shown, first_dry_run, run_before_rollout, deployed_by, .. } = &self.cluster;
         if first_dry_run.is_empty() {
             return None;
         }
@@ -266,43 +270,46 @@ impl<'a> Work<'a> {
     }
 
     /// Returns what it means for the cluster that its work could not begin, or the error if that is worth another attempt.
-    pub(super) fn judge(&self, error: Error) -> Result<Outcome, Error> {
-        let left = if self.purpose == Purpose::RollBack { Left::Changed } else { Left::Untouched };
-        let after = |patience: Duration, why: String| {
-            let has_waited = self.cluster.waited(SystemTime::now()) >= patience;
-            if has_waited { Outcome::Unknown(why, left) } else { Outcome::Waits(why) }
+    pub(super) fn judge(&self, error: Error) -> Result<TaskOutcome, Error> {
+        let left =
+            if self.purpose == Purpose::RollBack { ClusterChangeState::Changed } else { ClusterChangeState::Untouched };
+        let after = |timeout: Duration, why: String| {
+            let has_waited = self.cluster.waited(SystemTime::now()) >= timeout;
+            if has_waited { TaskOutcome::Unknown(why, left) } else { TaskOutcome::Waits(why) }
         };
         Ok(match error {
-            Error::Changed(_) => Outcome::Outdated,
-            Error::Superseded(why) => Outcome::Superseded(why),
-            Error::UnknownOwnRun => Outcome::UnknownOwnRun(error.to_string()),
-            Error::Auth(denied @ auth::Error::Denied { .. }) => Outcome::Denied(denied.refusal().message()),
-            Error::OtherRights(why) => Outcome::Denied(why.into()),
-            Error::InRollout { .. } => Outcome::Denied(error.to_string()),
+            Error::Changed(_) => TaskOutcome::Outdated,
+            Error::Superseded(why) => TaskOutcome::Superseded(why),
+            Error::UnknownOwnRun => TaskOutcome::UnknownOwnRun(error.to_string()),
+            Error::Auth(denied @ auth::Error::Denied { .. }) => TaskOutcome::Denied(denied.refusal().message()),
+            Error::OtherRights(why) => TaskOutcome::Denied(why.into()),
+            Error::InRollout { .. } => TaskOutcome::Denied(error.to_string()),
             // After two terms the Lease of a lost executor would have expired, so a live run holds this one.
             Error::Conflict(_) => after(TIMES.term * 2, error.to_string()),
-            Error::Unusable(clusters) => after(self.patience(), clusters.into_iter().map(|(_, why)| why).collect()),
-            Error::ExpectationUnchecked(_) => after(self.patience(), error.to_string()),
+            Error::Unusable(clusters) => {
+                after(self.retry_timeout(), clusters.into_iter().map(|(_, why)| why).collect())
+            }
+            Error::ExpectationUnchecked(_) => after(self.retry_timeout(), error.to_string()),
             Error::AdaptersNotAllowed(_) | Error::Rollout(_) | Error::Internal => {
-                Outcome::Unknown(error.to_string(), left)
+                TaskOutcome::Unknown(error.to_string(), left)
             }
             // The run of a deployment may have written objects, so its cluster must not be reported as untouched.
             Error::Store(store::Error::Unreadable(why)) if self.purpose == Purpose::Deploy => {
-                Outcome::Unknown(why, Left::Changed)
+                TaskOutcome::Unknown(why, ClusterChangeState::Changed)
             }
-            Error::Store(store::Error::Unreadable(why)) => Outcome::Unknown(why, left),
+            Error::Store(store::Error::Unreadable(why)) => TaskOutcome::Unknown(why, left),
             _ => return Err(error),
         })
     }
 
     /// Returns for how long a cluster that cannot be used is tried again.
-    fn patience(&self) -> Duration {
+    fn retry_timeout(&self) -> Duration {
         // Somebody waits for the first dry runs, and nothing is at stake yet.
         if self.head.is_checking() {
             return Duration::ZERO;
         }
         let timeout = self.template.get().and_then(|template| template.header.options.as_ref()?.step_timeout);
         let timeout = timeout.and_then(|timeout| timeout.try_into().ok()).unwrap_or(ON_CLUSTER);
-        if self.purpose == Purpose::RollBack { timeout.min(PATIENCE_OF_ROLLBACK) } else { timeout }
+        if self.purpose == Purpose::RollBack { timeout.min(ROLLBACK_RETRY_TIMEOUT) } else { timeout }
     }
 }

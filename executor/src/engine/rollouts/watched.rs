@@ -6,28 +6,28 @@ use switchyard_service::auth::Identity;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::Instrument as _;
 
-use super::{checks::Queries, task::Work};
+use super::{checks::Queries, task::RolloutWork};
 use crate::{
-    actions::{soak::Watch, status::Status},
+    actions::{soak::SoakWatch, status::StatusReader},
     engine::{error::Error, intake::Accepted, preflight},
     kubernetes::{
-        client::{self, access::Source},
-        objects::{Cluster, lease::list::Recorded},
+        client::{self, access::AccessSource},
+        objects::{Cluster, lease::list::RecordedDeployment},
     },
     mask::OfDesign,
     plan::{Plan, Step},
     policy::{
         deployment::{
             Deployment,
-            acknowledged::Call,
-            objects::{self, Object, Objects},
+            acknowledged::ComponentAcknowledgement,
+            objects::{self, CompressedObjectList, RecordedObject},
         },
         resume::inherited,
     },
     rollout::{
         Purpose,
-        soak::{LOOK_LIMIT, Patience, Seen},
-        version::Version,
+        soak::{HealthTimeout, LOOK_LIMIT, SoakObservation},
+        version::PlanObjects,
     },
 };
 
@@ -39,26 +39,26 @@ const DETAILS_PAUSE: Duration = Duration::from_millis(500);
 const DETAILS_LIMIT: Duration = Duration::from_secs(20);
 
 /// What a soak needs of the cluster's plan. The plan itself is not kept, since a thousand clusters may soak at once.
-pub(super) struct Watched<'a> {
-    pub(super) work: &'a Work<'a>,
+pub(super) struct SoakContext<'a> {
+    pub(super) work: &'a RolloutWork<'a>,
     pub(super) queries: Queries<'a>,
     caller: Option<Arc<Identity>>,
     deployment: Deployment,
-    watch: Watch,
+    watch: SoakWatch,
     /// Whether the plan has objects that stay, so that a look which finds none has not seen the deployment.
     has_objects: bool,
-    source: Source,
+    source: AccessSource,
     secrets: Arc<OfDesign>,
-    pub(super) patience: Patience,
+    pub(super) health_timeout: HealthTimeout,
     /// Kept from one look to the next, unless the look has failed.
     cluster: Option<Cluster>,
 }
 
 /// What a look has seen, or why the cluster cannot be read now.
-type Look = Result<Seen, String>;
+type SoakReadResult = Result<SoakObservation, String>;
 
-impl<'a> Watched<'a> {
-    pub(super) async fn new(work: &'a Work<'a>) -> Result<Self, Error> {
+impl<'a> SoakContext<'a> {
+    pub(super) async fn new(work: &'a RolloutWork<'a>) -> Result<Self, Error> {
         let caller = work.caller().await?;
         let Accepted { plan, mut access, .. } = work.plan(Purpose::Soak).await?;
         let source = access.raw.remove(0);
@@ -82,11 +82,11 @@ impl<'a> Watched<'a> {
             queries: Queries::new(work).await?,
             caller,
             deployment: recorded.deployment.clone(),
-            watch: Watch::new(recorded, Version::new(&plan, &formers)),
+            watch: SoakWatch::new(recorded, PlanObjects::new(&plan, &formers)),
             has_objects: plan.objects().any(|object| object.head.kind != "Job"),
             source,
             secrets,
-            patience: Patience { timeout: plan.time_on_cluster(), extension: plan.extension() },
+            health_timeout: HealthTimeout { timeout: plan.time_on_cluster(), extension: plan.extension() },
             cluster: None,
         })
     }
@@ -96,11 +96,11 @@ impl<'a> Watched<'a> {
     }
 
     /// Looks at the cluster, when its soak has lasted for `elapsed`.
-    pub(super) async fn look(&mut self, elapsed: Duration) -> Result<Look, Error> {
+    pub(super) async fn look(&mut self, elapsed: Duration) -> Result<SoakReadResult, Error> {
         Box::pin(self.connect_and_look(elapsed)).instrument(unsampled()).await
     }
 
-    async fn connect_and_look(&mut self, elapsed: Duration) -> Result<Look, Error> {
+    async fn connect_and_look(&mut self, elapsed: Duration) -> Result<SoakReadResult, Error> {
         let cluster = match self.cluster.take() {
             Some(cluster) => cluster,
             None => match self.connect().await {
@@ -117,7 +117,7 @@ impl<'a> Watched<'a> {
         if look.is_ok() {
             self.cluster = Some(cluster);
         }
-        Ok(look.map(|seen| Seen { checks, ..seen }))
+        Ok(look.map(|seen| SoakObservation { checks, ..seen }))
     }
 
     /// Reads the objects again until one says what is wrong, a few times. A pod can crash after its workload was read, and the
@@ -146,18 +146,18 @@ impl<'a> Watched<'a> {
     }
 
     pub(super) async fn connect(&self) -> Result<Cluster, client::Error> {
-        let Work { engine, target, rollout, .. } = self.work;
+        let RolloutWork { engine, target, rollout, .. } = self.work;
         let connection =
             preflight::check(engine, (&target.name, &self.source), &rollout.key.id, self.caller.as_deref(), false)
                 .await?;
         Ok(Cluster::new(connection.redacting(self.secrets.clone()), engine.rules.clone()))
     }
 
-    async fn read(&mut self, cluster: &Cluster) -> Result<Look, Error> {
+    async fn read(&mut self, cluster: &Cluster) -> Result<SoakReadResult, Error> {
         let engine = self.work.engine;
         let deployment = &self.deployment;
         let deadline = Instant::now() + LOOK_LIMIT;
-        let status = Status { cluster, budget: &engine.budget, fallback: &deployment.namespaces, deadline };
+        let status = StatusReader { cluster, budget: &engine.budget, fallback: &deployment.namespaces, deadline };
         let seen = self.watch.look(&status).await;
         // The record is read after the objects. If it still names a run of the rollout, the objects were of this version.
         if let Some(locking) = &engine.locking {
@@ -179,15 +179,17 @@ impl<'a> Watched<'a> {
 }
 
 /// Returns what a cluster records of a plan that has been deployed.
-fn recorded(plan: &Plan) -> Recorded {
+fn recorded(plan: &Plan) -> RecordedDeployment {
     let only_cluster = 0.into();
     // A Job has completed before the soak, so it is no harm if somebody cleans it up.
-    let may_be_gone = |object: Object| Object { expires: object.expires || object.kind == "Job", ..object };
+    let may_be_gone =
+        |object: RecordedObject| RecordedObject { expires: object.expires || object.kind == "Job", ..object };
     let objects: Vec<_> = objects::of_plan(plan, only_cluster).into_iter().map(may_be_gone).collect();
-    let mut deployment = Deployment { objects: Objects::pack(&objects), ..Deployment::of(plan, only_cluster) };
+    let mut deployment =
+        Deployment { objects: CompressedObjectList::pack(&objects), ..Deployment::of(plan, only_cluster) };
     // The run has succeeded, so its adapters have acknowledged whatever the cluster cannot show.
-    deployment.acknowledged.note(plan.works().filter_map(|work| Call::of(work, true)));
-    Recorded { deployment, kinds: plan.kinds_on(only_cluster).collect(), in_progress: false }
+    deployment.acknowledged.note(plan.works().filter_map(|work| ComponentAcknowledgement::of(work, true)));
+    RecordedDeployment { deployment, kinds: plan.kinds_on(only_cluster).collect(), in_progress: false }
 }
 
 /// Returns a span whose children are not recorded. The requests of a long soak would fill the trace of its stage.

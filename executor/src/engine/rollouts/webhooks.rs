@@ -16,13 +16,13 @@ use super::{Rollouts, log::Rollout};
 use crate::{
     clients::webhook::{self, Webhook},
     engine::claims::term,
-    rollout::notice::{Notice, Reader, may_have_notice},
+    rollout::notice::{Notice, NoticeReader, may_have_notice},
     store::{
         self,
-        deliveries::{Claim, Delivery, MAX_AGE},
+        deliveries::{Delivery, DeliveryClaimUpdate, MAX_AGE},
         rollouts::By,
     },
-    telemetry::{attributes, errors, metrics::Sent},
+    telemetry::{attributes, errors, metrics::WebhookOutcome},
 };
 
 /// Pause between two searches for events. It doubles while a receiver fails, up to the longest.
@@ -42,7 +42,7 @@ struct Sender<'a> {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum WebhookError {
     #[error("it has not accepted the event {event_type} of rollout {rollout_id:.8}, because {why}")]
     Receiver { event_type: &'static str, rollout_id: String, why: String },
     #[error("an attempt to send them has not ended in time")]
@@ -79,7 +79,7 @@ impl Rollouts {
             stopping.cancel();
         }));
         let sending = self.senders(&stop).map(async |sender| {
-            let failure = sender.until_stopped(sender.send_remaining()).await.unwrap_or(Err(Failure::Late)).err()?;
+            let failure = sender.until_stopped(sender.send_remaining()).await.unwrap_or(Err(WebhookError::Late)).err()?;
             Some(format!(
                 "events for webhook {} stay in the store: {failure}. A later command with --webhooks sends them, such as \
                  `switchyard rollout status`",
@@ -163,7 +163,7 @@ impl Sender<'_> {
     }
 
     /// Ends at the first failure, so that a receiver that is down gets one request in each round.
-    async fn send_unclaimed(&self) -> Result<(), Failure> {
+    async fn send_unclaimed(&self) -> Result<(), WebhookError> {
         for delivery in self.due().await? {
             self.deliver(&delivery).await?;
         }
@@ -171,19 +171,19 @@ impl Sender<'_> {
     }
 
     /// Also waits for the deliveries that are claimed. Whoever has the claim may have read the log before its last rows were added.
-    async fn send_remaining(&self) -> Result<(), Failure> {
+    async fn send_remaining(&self) -> Result<(), WebhookError> {
         for delivery in self.due().await? {
             while self.deliver(&delivery).await? == Delivered::NotClaimed {
                 if self.due().await?.iter().all(|due| due.rollout != delivery.rollout) {
                     break;
                 }
-                self.stop.run_until_cancelled(sleep(WHILE_CLAIMED)).await.ok_or(Failure::Late)?;
+                self.stop.run_until_cancelled(sleep(WHILE_CLAIMED)).await.ok_or(WebhookError::Late)?;
             }
         }
         Ok(())
     }
 
-    async fn deliver(&self, delivery: &Delivery) -> Result<Delivered, Failure> {
+    async fn deliver(&self, delivery: &Delivery) -> Result<Delivered, WebhookError> {
         let history = &self.rollouts.history;
         let rollout = self.rollouts.get(delivery.rollout.clone());
         // A log that cannot be read fails again below, where its claim puts it behind the others.
@@ -198,22 +198,22 @@ impl Sender<'_> {
             return Ok(Delivered::NotClaimed);
         };
         let sent = self.send_claimed(&rollout, delivery, &mut done).await;
-        let claim = if sent.is_ok() { Claim::Released } else { Claim::Failed };
+        let claim = if sent.is_ok() { DeliveryClaimUpdate::Released } else { DeliveryClaimUpdate::Failed };
         history.counted(history.store.advance_delivery(delivery, done, Some(claim)).await)?;
         sent.map(|()| Delivered::All)
     }
 
     /// Sends the notices after the first `done` rows, and raises that number as it goes.
-    async fn send_claimed(&self, rollout: &Rollout, delivery: &Delivery, done: &mut i64) -> Result<(), Failure> {
+    async fn send_claimed(&self, rollout: &Rollout, delivery: &Delivery, done: &mut i64) -> Result<(), WebhookError> {
         let history = &self.rollouts.history;
         let rows = rollout.rows_after(0).await?;
         let length = rows.len() as i64;
-        let mut reader = Reader::default();
+        let mut reader = NoticeReader::default();
         let mut notices: Vec<_> = rows.into_iter().filter_map(|row| reader.take(&row)).collect();
         notices.retain(|notice| notice.row > *done && self.webhook.wants(notice.event_type, &notice.info));
         for notice in notices {
             // Neither a long log nor the former request may use up the claim. And after a kill, only this event is repeated.
-            let renewed = Some(Claim::Renewed(term()));
+            let renewed = Some(DeliveryClaimUpdate::Renewed(term()));
             history.counted(history.store.advance_delivery(delivery, *done, renewed).await)?;
             self.send(rollout, &notice).await?;
             *done = notice.row;
@@ -225,14 +225,14 @@ impl Sender<'_> {
         Ok(())
     }
 
-    async fn send(&self, rollout: &Rollout, notice: &Notice) -> Result<(), Failure> {
+    async fn send(&self, rollout: &Rollout, notice: &Notice) -> Result<(), WebhookError> {
         let Webhook { name, flags, is_text_only, .. } = self.webhook;
         let Notice { event_type, info, .. } = notice;
         let metrics = &self.rollouts.history.metrics;
         if notice.time.elapsed().is_ok_and(|age| age > MAX_AGE) {
             let message = "an event for a webhook is given up, since it is too old";
             tracing::warn!({ attributes::ROLLOUT_ID } = info.rollout_id, webhook = name, event_type, "{message}");
-            metrics.event_sent(Sent::GivenUp);
+            metrics.event_sent(WebhookOutcome::GivenUp);
             self.rollouts.given_up.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         }
@@ -252,10 +252,10 @@ impl Sender<'_> {
         let posted = self.stop.run_until_cancelled(posting).await;
         if let Err(why) = posted.unwrap_or_else(|| Err("there was no response in time".into())) {
             errors::mark(&span, &why);
-            metrics.event_sent(Sent::Failed);
-            return Err(Failure::Receiver { event_type, rollout_id: info.rollout_id.clone(), why });
+            metrics.event_sent(WebhookOutcome::Failed);
+            return Err(WebhookError::Receiver { event_type, rollout_id: info.rollout_id.clone(), why });
         }
-        metrics.event_sent(Sent::Accepted);
+        metrics.event_sent(WebhookOutcome::Accepted);
         Ok(())
     }
 }

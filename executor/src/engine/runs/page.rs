@@ -20,14 +20,14 @@ const FEW: usize = 10;
 pub(crate) type Mistake = (&'static str, &'static str);
 
 /// A valid request for a page.
-pub(crate) struct Page<'a> {
+pub(crate) struct RunPageRequest<'a> {
     pub(crate) request: &'a v1::ListRunsRequest,
     /// The page has runs with lower numbers than this.
     pub(crate) before: u64,
     pub(crate) size: usize,
 }
 
-impl<'a> Page<'a> {
+impl<'a> RunPageRequest<'a> {
     pub(crate) fn of(request: &'a v1::ListRunsRequest) -> Result<Self, Mistake> {
         v1::Verdict::try_from(request.verdict).map_err(|_| ("verdict", "unknown verdict"))?;
         let before = match request.page_token.as_str() {

@@ -27,7 +27,7 @@ use self::{
     entries::{Selected, load, minify, namespace, select},
     error::{not_in_cluster, unusable_kubeconfig},
     impersonate::Impersonation,
-    own::Own,
+    own::ExecutorKubeconfig,
     request::parse,
 };
 use super::{
@@ -41,7 +41,7 @@ const MAX_KUBECONFIG: usize = 1024 * 1024;
 
 /// Source of the access to a cluster of the plan.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum AccessSource {
     /// A kubeconfig from the request.
     Kubeconfig(String),
     /// A context of the executor's own kubeconfig, named in the request.
@@ -52,7 +52,7 @@ pub(crate) enum Source {
 
 /// Recipient of a kubeconfig.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reader {
+pub(crate) enum KubeconfigRecipient {
     /// Runs elsewhere, so the kubeconfig must not refer to files.
     Adapter,
     /// Runs on this machine, for one short call.
@@ -65,11 +65,11 @@ const IN_CLUSTER: &str = "in-cluster";
 /// The executor's own access to clusters, and its policy for kubeconfigs in requests.
 #[derive(Default)]
 pub(crate) struct Access {
-    own: Option<Own>,
+    own: Option<ExecutorKubeconfig>,
     deny_request_kubeconfigs: bool,
     /// Addresses that kubeconfigs in requests may use.
     reach: Reach,
-    user: plugin::User,
+    user: plugin::PluginUser,
     /// Exec plugins by context.
     plugins: Mutex<BTreeMap<String, Arc<Plugin>>>,
 }
@@ -122,19 +122,19 @@ impl ClusterConfig {
 impl Access {
     /// Reads the executor's own kubeconfig, if it has one.
     pub(crate) fn new(own: Option<&Path>, deny_request_kubeconfigs: bool, reach: Reach) -> Result<Self, Error> {
-        let own = own.map(Own::read).transpose()?.inspect(Own::warn);
+        let own = own.map(ExecutorKubeconfig::read).transpose()?.inspect(ExecutorKubeconfig::warn);
         Ok(Self { own, deny_request_kubeconfigs, reach, ..Self::default() })
     }
 
     /// Reads the kubeconfig of the user who runs this process. As for kubectl, it is empty if none of its files exists.
-    pub(crate) fn of_user(own: Option<&Path>, user: plugin::User) -> Result<Self, Error> {
+    pub(crate) fn of_user(own: Option<&Path>, user: plugin::PluginUser) -> Result<Self, Error> {
         let own = own.filter(|own| own.exists() || std::env::split_paths(own).any(|path| path.exists()));
-        Ok(Self { user, own: own.map(Own::read).transpose()?, reach: Reach::All, ..Self::default() })
+        Ok(Self { user, own: own.map(ExecutorKubeconfig::read).transpose()?, reach: Reach::All, ..Self::default() })
     }
 
     /// Reports whether the kubeconfig is that of the person or job that runs this process.
     pub(crate) fn is_of_a_user(&self) -> bool {
-        self.user != plugin::User::Remote
+        self.user != plugin::PluginUser::Remote
     }
 
     /// Returns the `current-context` of the executor's own kubeconfig.
@@ -152,21 +152,21 @@ impl Access {
     /// the executor chooses the namespace itself.
     pub(crate) fn ignored_namespace<'a>(&self, cluster_config: &'a ClusterConfig) -> Option<&'a str> {
         namespace(cluster_config.entries.contexts.first()?)
-            .filter(|name| *name != "default" && self.user == plugin::User::Remote)
+            .filter(|name| *name != "default" && self.user == plugin::PluginUser::Remote)
     }
 
     fn refresh(&self) {
         if let Some(own) = &self.own {
-            own.refresh(self.user != plugin::User::Remote);
+            own.refresh(self.user != plugin::PluginUser::Remote);
         }
     }
 
     /// Returns the access to the cluster that has this name in the plan.
-    pub(crate) async fn cluster_config(&self, name: &str, source: &Source) -> Result<ClusterConfig, Error> {
+    pub(crate) async fn cluster_config(&self, name: &str, source: &AccessSource) -> Result<ClusterConfig, Error> {
         let known_as = match source {
-            Source::Kubeconfig(_) => None,
-            Source::Context(context) => Some(context.clone()),
-            Source::Name => Some(name.to_owned()),
+            AccessSource::Kubeconfig(_) => None,
+            AccessSource::Context(context) => Some(context.clone()),
+            AccessSource::Name => Some(name.to_owned()),
         };
         if known_as.is_some() {
             self.refresh();
@@ -175,20 +175,21 @@ impl Access {
     }
 
     /// Returns the URL of a cluster's API server. It neither logs in nor sends a request.
-    pub(crate) async fn url(&self, name: &str, source: &Source) -> Result<http::Uri, Error> {
-        let context = if let Source::Context(context) = source { context } else { name };
-        let own = self.own.as_ref().filter(|_| !matches!(source, Source::Kubeconfig(_)) && self.has_context(context));
+    pub(crate) async fn url(&self, name: &str, source: &AccessSource) -> Result<http::Uri, Error> {
+        let context = if let AccessSource::Context(context) = source { context } else { name };
+        let own =
+            self.own.as_ref().filter(|_| !matches!(source, AccessSource::Kubeconfig(_)) && self.has_context(context));
         let Some(own) = own else { return Ok(self.cluster_config(name, source).await?.config.cluster_url) };
         self.refresh();
         let (mut entries, _) = minify(&own.last(), Some(context))?;
-        entries.auth_infos.iter_mut().for_each(|it| it.auth_info = Some(AuthInfo::default()));
+        entries.auth_infos.iter_mut().for_each(|user| user.auth_info = Some(AuthInfo::default()));
         Ok(load(entries, Some(context)).await?.cluster_url)
     }
 
-    async fn way_of(&self, name: &str, source: &Source) -> Result<ClusterConfig, Error> {
+    async fn way_of(&self, name: &str, source: &AccessSource) -> Result<ClusterConfig, Error> {
         match source {
-            Source::Kubeconfig(_) if self.deny_request_kubeconfigs => Err(Error::Denied),
-            Source::Kubeconfig(text) => {
+            AccessSource::Kubeconfig(_) if self.deny_request_kubeconfigs => Err(Error::Denied),
+            AccessSource::Kubeconfig(text) => {
                 let (entries, warnings) = minify(&parse(text)?, None)?;
                 Ok(ClusterConfig {
                     reach: self.reach,
@@ -196,27 +197,27 @@ impl Access {
                     ..ClusterConfig::new(load(entries.clone(), None).await?, None, entries)
                 })
             }
-            Source::Context(context) => self.own(context, || format!("context `{context}` was requested")).await,
-            Source::Name if name == IN_CLUSTER && !self.has_context(name) => Ok(ClusterConfig::new(
+            AccessSource::Context(context) => self.own(context, || format!("context `{context}` was requested")).await,
+            AccessSource::Name if name == IN_CLUSTER && !self.has_context(name) => Ok(ClusterConfig::new(
                 Config::incluster().map_err(|error| not_in_cluster(&error))?,
                 None,
                 in_cluster()?,
             )),
-            Source::Name => self.own(name, || format!("no access to `{name}` was sent")).await,
+            AccessSource::Name => self.own(name, || format!("no access to `{name}` was sent")).await,
         }
     }
 
     /// Returns a digest that identifies the access to a cluster, and who uses it.
     pub(crate) fn asker(
         name: &str,
-        source: &Source,
+        source: &AccessSource,
         cluster_config: &ClusterConfig,
         caller: Option<&Identity>,
     ) -> Asker {
         let (how, what) = match source {
-            Source::Kubeconfig(text) => ("kubeconfig", text.as_str()),
-            Source::Context(context) => ("context", context.as_str()),
-            Source::Name => ("name", name),
+            AccessSource::Kubeconfig(text) => ("kubeconfig", text.as_str()),
+            AccessSource::Context(context) => ("context", context.as_str()),
+            AccessSource::Name => ("name", name),
         };
         let who = serde_json::json!([caller.map(|caller| &caller.name), cluster_config.caller]).to_string();
         // A context may lead elsewhere once its file has changed.
@@ -226,7 +227,7 @@ impl Access {
 
     /// Returns the problems of the executor's own contexts that can be found without a request: one message each.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let Some(own) = &self.own.as_ref().map(Own::last) else { return Vec::new() };
+        let Some(own) = &self.own.as_ref().map(ExecutorKubeconfig::last) else { return Vec::new() };
         let each = own.contexts.iter().filter_map(|context| {
             let of_context = |what: &dyn std::fmt::Display| format!("context `{}`: {what}", context.name);
             let Selected { cluster, user, .. } = match select(own, Some(&context.name)) {
@@ -251,7 +252,7 @@ impl Access {
 
     /// Reports whether a context of the executor's own kubeconfig gets its credentials from an exec plugin.
     pub(crate) fn has_plugin(&self, context: &str) -> bool {
-        let own = self.own.as_ref().map(Own::last);
+        let own = self.own.as_ref().map(ExecutorKubeconfig::last);
         let user = own.as_ref().and_then(|own| select(own, Some(context)).ok()?.user.auth_info.as_ref());
         user.is_some_and(|user| user.exec.is_some())
     }
@@ -278,7 +279,7 @@ impl Access {
 
     fn own_contexts(&self) -> Vec<String> {
         self.refresh();
-        let own = self.own.as_ref().map(Own::last);
+        let own = self.own.as_ref().map(ExecutorKubeconfig::last);
         let contexts = own.iter().flat_map(|own| &own.contexts);
         let mut names: Vec<_> = contexts.map(|context| context.name.clone()).collect();
         names.sort_unstable();
@@ -291,7 +292,7 @@ impl Access {
     }
 
     async fn own(&self, context: &str, asked: impl FnOnce() -> String) -> Result<ClusterConfig, Error> {
-        match &self.own.as_ref().map(Own::last) {
+        match &self.own.as_ref().map(ExecutorKubeconfig::last) {
             Some(own) if self.has_context(context) => {
                 let (entries, warnings) = minify(own, Some(context))?;
                 let cluster_config = self.with_plugin(entries, context).await?;
@@ -303,8 +304,9 @@ impl Access {
                 let proxy = Proxy::of(&cluster_config.config.cluster_url, proxy_url).map_err(Error::Unusable)?;
                 Ok(ClusterConfig { proxy, warnings, ..cluster_config })
             }
-            own if self.user != plugin::User::Remote => {
-                let names: Vec<_> = own.iter().flat_map(|own| &own.contexts).map(|it| it.name.as_str()).collect();
+            own if self.user != plugin::PluginUser::Remote => {
+                let names: Vec<_> =
+                    own.iter().flat_map(|own| &own.contexts).map(|context| context.name.as_str()).collect();
                 let known = if names.is_empty() {
                     "it is empty or has no contexts".into()
                 } else {
@@ -345,9 +347,9 @@ impl Access {
         let info = select(&own, Some(context))?.cluster.cluster.as_ref().map(ExecAuthCluster::try_from).transpose();
         let info = info.map_err(|error| unusable_kubeconfig(&error))?;
         let plugin = self.plugin(context, Plugin::new(exec, info, self.user));
-        let answer = plugin.answer().await?;
+        let credential = plugin.credential().await?;
         for entry in &mut own.auth_infos {
-            answer.fill(entry.auth_info.get_or_insert_default());
+            credential.fill(entry.auth_info.get_or_insert_default());
         }
         let mut config = load(own, Some(context)).await?;
         // The plugin adds the current token to each request.

@@ -16,27 +16,27 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Counts consecutive connections that failed.
 #[derive(Debug, Default)]
 pub(crate) struct Breaker {
-    state: Mutex<State>,
+    state: Mutex<BreakerState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct BreakerState {
     failures: u32,
     obstacle: Obstacle,
     why: Unmasked,
     next_try: Option<Instant>,
 }
 
-/// Error while dialling pauses. Its text omits the cause, which is not redacted: see [`Open::why`].
+/// Error while dialling pauses. Its text omits the cause, which is not redacted: see [`BreakerOpenError::why`].
 #[derive(Debug, thiserror::Error)]
 #[error("no connection, {failures} times in a row")]
-pub(crate) struct Open {
+pub(crate) struct BreakerOpenError {
     obstacle: Obstacle,
     why: Unmasked,
     failures: u32,
 }
 
-impl Open {
+impl BreakerOpenError {
     /// Returns the obstacle to the last connection.
     pub(crate) fn obstacle(&self) -> Obstacle {
         self.obstacle
@@ -50,18 +50,18 @@ impl Open {
 
 impl Breaker {
     /// Checks whether a connection may be tried now. After a pause, one attempt is allowed and starts the next pause.
-    pub(crate) fn permit(&self) -> Result<(), Open> {
+    pub(crate) fn permit(&self) -> Result<(), BreakerOpenError> {
         self.permit_at(Instant::now())
     }
 
-    fn permit_at(&self, now: Instant) -> Result<(), Open> {
+    fn permit_at(&self, now: Instant) -> Result<(), BreakerOpenError> {
         let mut state = self.state();
         if state.failures < FAILURES {
             return Ok(());
         }
         match state.next_try {
             Some(next_try) if now < next_try => {
-                Err(Open { obstacle: state.obstacle, why: state.why.clone(), failures: state.failures })
+                Err(BreakerOpenError { obstacle: state.obstacle, why: state.why.clone(), failures: state.failures })
             }
             _ => {
                 state.next_try = Some(now + PAUSE);
@@ -72,7 +72,7 @@ impl Breaker {
 
     /// Records a successful connection.
     pub(crate) fn closed(&self) {
-        *self.state() = State::default();
+        *self.state() = BreakerState::default();
     }
 
     /// Records a failed connection.
@@ -90,7 +90,7 @@ impl Breaker {
         }
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
+    fn state(&self) -> std::sync::MutexGuard<'_, BreakerState> {
         self.state.lock().expect("nothing panics while it holds the lock")
     }
 }

@@ -24,7 +24,7 @@ use tokio::{
     time::{Duration, Instant, timeout_at},
 };
 
-use super::{Connection, Reply, Target};
+use super::{Connection, Reply, RequestTarget};
 use crate::plan::kind::group;
 
 /// A kind that a cluster serves.
@@ -59,14 +59,14 @@ pub(crate) enum Absence {
 }
 
 #[derive(Debug)]
-struct GroupVersion {
+struct CachedGroupVersion {
     asked: Instant,
     /// Whether the group version is served. A 404 alone does not prove that it is not: it may come from a proxy.
     is_served: bool,
     kinds: BTreeMap<String, Resource>,
 }
 
-type Cell = Arc<OnceCell<Arc<GroupVersion>>>;
+type Cell = Arc<OnceCell<Arc<CachedGroupVersion>>>;
 
 /// Number of requests for single group versions before all are read at once.
 const SINGLE_REQUESTS: usize = 4;
@@ -91,14 +91,14 @@ pub(crate) struct Discovery {
 
 /// Cached discovery of the clusters of earlier runs, by access: a cluster may show different kinds to different users.
 #[derive(Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct DiscoveryCache {
     clusters: Mutex<BTreeMap<Asker, (Instant, Arc<Discovery>)>>,
 }
 
 /// Digest of the access to a cluster.
 pub(crate) type Asker = [u8; 32];
 
-impl Known {
+impl DiscoveryCache {
     /// Returns the cached discovery for this access, or an empty one.
     pub(crate) fn of(&self, asker: Asker) -> Arc<Discovery> {
         let mut clusters = self.clusters.lock().expect("nothing panics while it holds the lock");
@@ -181,7 +181,7 @@ impl Discovery {
         cluster: &Connection,
         api_version: &str,
         deadline: Instant,
-    ) -> Result<Arc<GroupVersion>, Error> {
+    ) -> Result<Arc<CachedGroupVersion>, Error> {
         let known = self.known().get(api_version).cloned();
         let cell = match known {
             Some(cell) => cell,
@@ -211,12 +211,12 @@ impl Discovery {
         let asked = Instant::now();
         let groups = aggregated::at_once(cluster, deadline.min(asked + ALL_AT_ONCE)).await;
         let mut known = self.known();
-        for version in groups.into_iter().flat_map(aggregated::Group::versions) {
+        for version in groups.into_iter().flat_map(aggregated::ApiGroupDiscovery::versions) {
             let cell = known.entry(version.api_version).or_default();
             if !version.is_stale {
-                let kinds = version.kinds.into_iter().map(|it| (it.kind, it.resource)).collect();
+                let kinds = version.kinds.into_iter().map(|kind| (kind.kind, kind.resource)).collect();
                 // An entry that is already set stays.
-                cell.set(Arc::new(GroupVersion { asked, is_served: true, kinds })).ok();
+                cell.set(Arc::new(CachedGroupVersion { asked, is_served: true, kinds })).ok();
             }
         }
     }
@@ -228,9 +228,9 @@ impl Discovery {
         }
     }
 
-    fn forget_stale(&self, api_version: &str, stale: &Arc<GroupVersion>) {
+    fn forget_stale(&self, api_version: &str, stale: &Arc<CachedGroupVersion>) {
         let mut known = self.known();
-        if known.get(api_version).is_some_and(|cell| cell.get().is_some_and(|it| Arc::ptr_eq(it, stale))) {
+        if known.get(api_version).is_some_and(|cell| cell.get().is_some_and(|cached| Arc::ptr_eq(cached, stale))) {
             known.insert(api_version.to_owned(), Cell::default());
         }
     }
@@ -265,19 +265,25 @@ async fn get(
     api_version: &str,
     deadline: Instant,
 ) -> Result<Reply, String> {
-    let request = accept.into_iter().fold(Request::get(path), |request, it| request.header(header::ACCEPT, it));
+    let request =
+        accept.into_iter().fold(Request::get(path), |request, media_type| request.header(header::ACCEPT, media_type));
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
-    let target = Target { method: "GET", resource: "discovery", api_version, ..Target::default() };
+    let target = RequestTarget { method: "GET", resource: "discovery", api_version, ..RequestTarget::default() };
     cluster.send(request, &target, deadline).await.map_err(|why| why.to_string())
 }
 
-async fn ask(cluster: &Connection, api_version: &str, deadline: Instant) -> Result<Arc<GroupVersion>, Error> {
+async fn ask(cluster: &Connection, api_version: &str, deadline: Instant) -> Result<Arc<CachedGroupVersion>, Error> {
     if !is_api_version(api_version) {
         return Err(Error::NoVersion);
     }
     let asked = Instant::now();
     let served = plain::kinds(cluster, api_version, deadline.min(asked + ONE)).await.map_err(Error::Failed)?;
     let is_served = served.is_some();
-    let kinds = served.into_iter().flatten().map(aggregated::Kind::from).map(|it| (it.kind, it.resource)).collect();
-    Ok(Arc::new(GroupVersion { asked, is_served, kinds }))
+    let kinds = served
+        .into_iter()
+        .flatten()
+        .map(aggregated::DiscoveredKind::from)
+        .map(|kind| (kind.kind, kind.resource))
+        .collect();
+    Ok(Arc::new(CachedGroupVersion { asked, is_served, kinds }))
 }

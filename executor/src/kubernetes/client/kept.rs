@@ -9,7 +9,7 @@ use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
     Connection, Deadline, Error,
-    access::{self, ClusterConfig, Source},
+    access::{self, AccessSource, ClusterConfig},
     discovery::Discovery,
 };
 use crate::mask::OfCluster;
@@ -20,7 +20,7 @@ pub(crate) struct KeptConnections(Mutex<Option<ByContext>>);
 
 /// What is done on the connections that are kept.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Runs {
+pub(crate) enum ConnectionUse {
     /// The schemas of a cluster are read once for all runs.
     OnlyRead,
     /// Each run reads the schemas and the resource version, since an earlier one may have changed them.
@@ -28,19 +28,19 @@ pub(crate) enum Runs {
 }
 
 struct ByContext {
-    runs: Runs,
-    kept: HashMap<String, Arc<Kept>>,
+    runs: ConnectionUse,
+    kept: HashMap<String, Arc<SharedConnection>>,
 }
 
 /// The connection to one context, once its check has succeeded.
-pub(crate) struct Kept {
+pub(crate) struct SharedConnection {
     name: String,
-    runs: Runs,
+    runs: ConnectionUse,
     first: OnceCell<Connection>,
 }
 
 impl KeptConnections {
-    pub(crate) fn begin(&self, runs: Runs) {
+    pub(crate) fn begin(&self, runs: ConnectionUse) {
         *self.lock() = Some(ByContext { runs, kept: HashMap::new() });
     }
 
@@ -49,13 +49,13 @@ impl KeptConnections {
     }
 
     /// Returns `None` if each run makes its own connection to this cluster.
-    pub(crate) fn of(&self, name: &str, source: &Source) -> Option<Arc<Kept>> {
-        if *source != Source::Name {
+    pub(crate) fn of(&self, name: &str, source: &AccessSource) -> Option<Arc<SharedConnection>> {
+        if *source != AccessSource::Name {
             return None;
         }
         let mut all = self.lock();
         let ByContext { runs, kept } = all.as_mut()?;
-        let new = || Arc::new(Kept { name: name.to_owned(), runs: *runs, first: OnceCell::new() });
+        let new = || Arc::new(SharedConnection { name: name.to_owned(), runs: *runs, first: OnceCell::new() });
         Some(kept.entry(name.to_owned()).or_insert_with(new).clone())
     }
 
@@ -64,7 +64,7 @@ impl KeptConnections {
     }
 }
 
-impl Kept {
+impl SharedConnection {
     /// Does the same as [`Self::share`], for a run.
     pub(crate) async fn for_run(
         &self,
@@ -73,7 +73,7 @@ impl Kept {
         deadline: Instant,
     ) -> Result<Connection, Error> {
         let mut connection = self.share(cluster_config, discovery, deadline).await?;
-        if self.runs == Runs::MayWrite {
+        if self.runs == ConnectionUse::MayWrite {
             connection.schemas = Arc::default();
             connection.baseline = connection.read_baseline(Deadline::without_pauses(deadline)).await;
             // The cluster may have gone since the first connection, and a run is then refused before its first write.

@@ -5,7 +5,7 @@ use std::{error::Error, io, time::Duration};
 
 use rustls::AlertDescription;
 
-use super::breaker::Open;
+use super::breaker::BreakerOpenError;
 use crate::{
     clients::addresses::{Denied, NotResolved},
     mask::sources::with_wrapped,
@@ -24,7 +24,7 @@ pub(super) fn of(error: &(dyn Error + 'static)) -> Obstacle {
 
 /// Returns the obstacle of this error, without its sources.
 fn named(error: &(dyn Error + 'static)) -> Option<Obstacle> {
-    if let Some(open) = error.downcast_ref::<Open>() {
+    if let Some(open) = error.downcast_ref::<BreakerOpenError>() {
         return Some(open.obstacle());
     }
     if error.is::<Denied>() {

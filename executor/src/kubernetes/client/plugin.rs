@@ -47,7 +47,7 @@ static TERMINAL: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// For whom plugins are run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum User {
+pub(crate) enum PluginUser {
     /// A client of the server, who must learn nothing of the operator's kubeconfig.
     #[default]
     Remote,
@@ -84,21 +84,21 @@ pub(crate) enum Error {
 pub(crate) struct Plugin {
     exec: ExecConfig,
     cluster: Option<ExecAuthCluster>,
-    user: User,
+    user: PluginUser,
     /// Locked while the plugin runs.
     line: tokio::sync::Mutex<()>,
-    state: Mutex<State>,
+    state: Mutex<PluginState>,
 }
 
 #[derive(Default)]
-struct State {
-    answer: Option<Arc<Answer>>,
+struct PluginState {
+    credential: Option<Arc<PluginCredential>>,
     /// Time and reason of the last failure. Callers that waited for that run do not start another.
     failed: Option<(Instant, Error)>,
 }
 
 /// A credential.
-pub(crate) struct Answer {
+pub(crate) struct PluginCredential {
     token: Option<SecretString>,
     certificate: Option<(String, SecretString)>,
     expires: Option<SystemTime>,
@@ -110,19 +110,19 @@ struct Credential {
     api_version: String,
     kind: String,
     #[serde(default)]
-    status: Status,
+    status: ExecCredentialStatus,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Status {
+struct ExecCredentialStatus {
     expiration_timestamp: Option<Time>,
     token: Option<String>,
     client_certificate_data: Option<String>,
     client_key_data: Option<String>,
 }
 
-impl Answer {
+impl PluginCredential {
     fn is_fresh(&self) -> bool {
         self.expires.is_none_or(|expires| SystemTime::now() + MARGIN < expires)
     }
@@ -152,13 +152,14 @@ impl Answer {
         if kind != "ExecCredential" || asked.is_some_and(|asked| asked != api_version) {
             return Err(Error::Unreadable);
         }
-        let answer = Self {
+        let credential = Self {
             token: status.token.filter(|token| !token.is_empty()).map(SecretString::from),
             certificate: status.client_certificate_data.zip(status.client_key_data.map(SecretString::from)),
             expires: status.expiration_timestamp.map(|Time(time)| SystemTime::from(time)),
         };
-        let is_usable = answer.header().is_some() || (answer.token.is_none() && answer.certificate.is_some());
-        if is_usable { Ok(answer) } else { Err(Error::Empty) }
+        let is_usable =
+            credential.header().is_some() || (credential.token.is_none() && credential.certificate.is_some());
+        if is_usable { Ok(credential) } else { Err(Error::Empty) }
     }
 }
 
@@ -168,14 +169,14 @@ fn encoded(text: &str) -> String {
 
 impl Plugin {
     /// Creates the plugin without running it. `cluster` is passed to it if `exec` sets `provideClusterInfo`.
-    pub(crate) fn new(exec: ExecConfig, cluster: Option<ExecAuthCluster>, user: User) -> Self {
+    pub(crate) fn new(exec: ExecConfig, cluster: Option<ExecAuthCluster>, user: PluginUser) -> Self {
         Self { exec, cluster, user, line: Default::default(), state: Mutex::default() }
     }
 
     /// Returns the cached credential, or runs the plugin if there is none or it has expired.
-    pub(crate) async fn answer(self: &Arc<Self>) -> Result<Arc<Answer>, Error> {
-        if let Some(answer) = self.fresh() {
-            return Ok(answer);
+    pub(crate) async fn credential(self: &Arc<Self>) -> Result<Arc<PluginCredential>, Error> {
+        if let Some(credential) = self.fresh() {
+            return Ok(credential);
         }
         // A separate task, so that the plugin finishes even if this caller is cancelled: others may need the credential.
         let plugin = self.clone();
@@ -184,49 +185,49 @@ impl Plugin {
     }
 
     /// Returns a credential for another program. One that expires soon is renewed first, if that is possible.
-    pub(crate) async fn lasting_answer(self: &Arc<Self>) -> Result<Arc<Answer>, Error> {
-        let answer = self.answer().await?;
-        if answer.expires.is_none_or(|expires| SystemTime::now() + LASTING < expires) {
-            return Ok(answer);
+    pub(crate) async fn lasting_credential(self: &Arc<Self>) -> Result<Arc<PluginCredential>, Error> {
+        let credential = self.credential().await?;
+        if credential.expires.is_none_or(|expires| SystemTime::now() + LASTING < expires) {
+            return Ok(credential);
         }
-        self.reject(&answer);
-        Ok(self.answer().await.unwrap_or(answer))
+        self.reject(&credential);
+        Ok(self.credential().await.unwrap_or(credential))
     }
 
     /// Reports whether both run the same command for the same cluster.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
-        let described = |it: &Self| serde_json::to_value((&it.exec, &it.cluster)).ok();
+        let described = |plugin: &Self| serde_json::to_value((&plugin.exec, &plugin.cluster)).ok();
         described(self) == described(other)
     }
 
     /// Returns the secrets of the current credential, to redact them.
     pub(crate) fn secrets(&self) -> Secrets {
-        let answer = self.state().answer.clone();
-        let key = answer.iter().filter_map(|answer| answer.certificate.as_ref().map(|(_, key)| key));
-        let token = answer.iter().filter_map(|answer| answer.token.as_ref());
+        let credential = self.state().credential.clone();
+        let key = credential.iter().filter_map(|credential| credential.certificate.as_ref().map(|(_, key)| key));
+        let token = credential.iter().filter_map(|credential| credential.token.as_ref());
         Secrets::of_values(token.chain(key).map(|secret| secret.expose_secret()))
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
+    fn state(&self) -> std::sync::MutexGuard<'_, PluginState> {
         self.state.lock().expect("nothing panics while it holds the lock")
     }
 
-    fn fresh(&self) -> Option<Arc<Answer>> {
-        self.state().answer.clone().filter(|answer| answer.is_fresh())
+    fn fresh(&self) -> Option<Arc<PluginCredential>> {
+        self.state().credential.clone().filter(|credential| credential.is_fresh())
     }
 
     /// Drops a credential that an API server rejected, unless it has been replaced already.
-    fn reject(&self, rejected: &Arc<Answer>) {
+    fn reject(&self, rejected: &Arc<PluginCredential>) {
         let mut state = self.state();
-        if state.answer.as_ref().is_some_and(|answer| Arc::ptr_eq(answer, rejected)) {
-            state.answer = None;
+        if state.credential.as_ref().is_some_and(|credential| Arc::ptr_eq(credential, rejected)) {
+            state.credential = None;
         }
     }
 
-    async fn renew(&self, asked: Instant) -> Result<Arc<Answer>, Error> {
+    async fn renew(&self, asked: Instant) -> Result<Arc<PluginCredential>, Error> {
         let _line = self.line.lock().await;
-        if let Some(answer) = self.fresh() {
-            return Ok(answer);
+        if let Some(credential) = self.fresh() {
+            return Ok(credential);
         }
         if let Some((when, error)) = &self.state().failed
             && *when >= asked
@@ -236,7 +237,7 @@ impl Plugin {
         let made = self.run().await;
         let mut state = self.state();
         match made {
-            Ok(answer) => Ok(state.answer.insert(Arc::new(answer)).clone()),
+            Ok(credential) => Ok(state.credential.insert(Arc::new(credential)).clone()),
             Err(error) => {
                 state.failed = Some((Instant::now(), error.clone()));
                 Err(error)
@@ -244,9 +245,9 @@ impl Plugin {
         }
     }
 
-    async fn run(&self) -> Result<Answer, Error> {
+    async fn run(&self) -> Result<PluginCredential, Error> {
         let ExecConfig { api_version, command, args, env, interactive_mode, provide_cluster_info, .. } = &self.exec;
-        let at_terminal = self.user == User::AtTerminal;
+        let at_terminal = self.user == PluginUser::AtTerminal;
         let interactive = at_terminal && *interactive_mode != Some(ExecInteractiveMode::Never);
         if !interactive && *interactive_mode == Some(ExecInteractiveMode::Always) {
             return Err(Error::Interactive);
@@ -284,7 +285,7 @@ impl Plugin {
         };
         let status = status.map_err(|error| Error::NotStarted(error.kind()))?;
         if status.success() {
-            return Answer::of(&out, api_version.as_deref());
+            return PluginCredential::of(&out, api_version.as_deref());
         }
         Err(Error::Failed(status))
     }
@@ -297,7 +298,7 @@ impl Plugin {
         // Hints are paragraphs, and an error is one line.
         let words: Vec<_> = hint.unwrap_or("install it, or add its folder to PATH").split_whitespace().collect();
         let hint = words.join(" ");
-        if self.user == User::Remote {
+        if self.user == PluginUser::Remote {
             tracing::warn!(command, hint, "an exec plugin of --kubeconfig was not found");
             return Error::NotStarted(why);
         }
@@ -347,13 +348,13 @@ where
         let mut inner = std::mem::replace(&mut self.inner, new);
         let plugin = self.plugin.clone();
         Box::pin(async move {
-            let answer = plugin.answer().await?;
-            if let Some(token) = answer.header() {
+            let credential = plugin.credential().await?;
+            if let Some(token) = credential.header() {
                 request.headers_mut().insert(AUTHORIZATION, token);
             }
             let response = inner.call(request).await?;
             if response.status() == StatusCode::UNAUTHORIZED {
-                plugin.reject(&answer);
+                plugin.reject(&credential);
             }
             Ok(response)
         })
@@ -369,7 +370,7 @@ mod tests {
             "apiVersion": "client.authentication.k8s.io/v1", "command": "/bin/sh", "args": ["-c", script],
             "interactiveMode": "IfAvailable", "env": [{"name": "KEY", "value": "env-canary-7f1"}],
         });
-        Arc::new(Plugin::new(serde_json::from_value(exec).unwrap(), None, User::Remote))
+        Arc::new(Plugin::new(serde_json::from_value(exec).unwrap(), None, PluginUser::Remote))
     }
 
     fn credential(status: &str) -> String {
@@ -392,15 +393,15 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("log");
         let lasting = counted(&log, r#""token": "abc", "expirationTimestamp": "2999-01-01T00:00:00Z""#);
-        let all = futures::future::join_all((0..20).map(|_| lasting.answer())).await;
+        let all = futures::future::join_all((0..20).map(|_| lasting.credential())).await;
         assert!(all.iter().all(Result::is_ok));
         assert_eq!(runs(&log), 1);
         lasting.reject(all[0].as_ref().unwrap());
-        lasting.answer().await.unwrap();
+        lasting.credential().await.unwrap();
         assert_eq!(runs(&log), 2);
         let expired = counted(&log, r#""token": "abc", "expirationTimestamp": "2020-01-01T00:00:00Z""#);
-        expired.answer().await.unwrap();
-        expired.answer().await.unwrap();
+        expired.credential().await.unwrap();
+        expired.credential().await.unwrap();
         assert_eq!(runs(&log), 4);
     }
 
@@ -414,7 +415,7 @@ mod tests {
             (format!("printf %s '{}'", credential(r#""token": "a\nb""#)), "neither a token"),
             (format!("printf %s '{}'", credential(r#""token": "a""#).replace("/v1\"", "/v2\"")), "did not return"),
         ] {
-            let error = plugin(&script).answer().await.map(|_| ()).unwrap_err();
+            let error = plugin(&script).credential().await.map(|_| ()).unwrap_err();
             let text = format!("{error} {error:?}");
             assert!(text.contains(wanted) && !text.contains("canary"), "{text}");
         }
@@ -422,9 +423,9 @@ mod tests {
 
     #[tokio::test]
     async fn plugin_that_wants_a_person_is_not_run() {
-        let mut asks = Plugin::new(plugin("exit 0").exec.clone(), None, User::Remote);
+        let mut asks = Plugin::new(plugin("exit 0").exec.clone(), None, PluginUser::Remote);
         asks.exec.interactive_mode = Some(ExecInteractiveMode::Always);
-        assert_eq!(Arc::new(asks).answer().await.map(|_| ()).unwrap_err(), Error::Interactive);
+        assert_eq!(Arc::new(asks).credential().await.map(|_| ()).unwrap_err(), Error::Interactive);
     }
 
     #[tokio::test]
@@ -432,12 +433,12 @@ mod tests {
         let checked = plugin(
             "read line && exit 9; echo \"$KUBERNETES_EXEC_INFO\" | grep -q '\"interactive\":false' || exit 8; exit 7",
         );
-        assert!(checked.answer().await.map(|_| ()).unwrap_err().to_string().contains("exit status: 7"));
+        assert!(checked.credential().await.map(|_| ()).unwrap_err().to_string().contains("exit status: 7"));
     }
 
     #[tokio::test(start_paused = true)]
     async fn plugin_that_hangs_is_ended_at_its_bound() {
-        let error = plugin("sleep 600 & sleep 600").answer().await.map(|_| ()).unwrap_err();
+        let error = plugin("sleep 600 & sleep 600").credential().await.map(|_| ()).unwrap_err();
         assert_eq!(error, Error::Late(LONGEST));
     }
 
@@ -452,7 +453,8 @@ mod tests {
                  kill -0 -$$ 2>/dev/null && exit 9; exit 7"
             );
             let exec = ExecConfig { interactive_mode: mode.clone(), ..plugin(&script).exec.clone() };
-            let error = Arc::new(Plugin::new(exec, None, User::AtTerminal)).answer().await.map(|_| ()).unwrap_err();
+            let error =
+                Arc::new(Plugin::new(exec, None, PluginUser::AtTerminal)).credential().await.map(|_| ()).unwrap_err();
             assert!(error.to_string().contains("exit status: 7"), "{mode:?}: {error}");
         }
     }
@@ -464,7 +466,7 @@ mod tests {
         let script =
             format!("mkdir {busy} || exit 8; sleep 0.05; rmdir {busy}; echo '{}'", credential(r#""token": "a""#));
         let each = (0..4).map(async |_| {
-            Arc::new(Plugin::new(plugin(&script).exec.clone(), None, User::AtTerminal)).answer().await.err()
+            Arc::new(Plugin::new(plugin(&script).exec.clone(), None, PluginUser::AtTerminal)).credential().await.err()
         });
         assert_eq!(futures::future::join_all(each).await, [None, None, None, None]);
     }
@@ -475,20 +477,20 @@ mod tests {
             let command = Some("no-such-login".into());
             let install_hint = Some("Install it:\n  brew install it\n".into());
             let exec = ExecConfig { command, install_hint, ..plugin("").exec.clone() };
-            Arc::new(Plugin::new(exec, None, user)).answer().await.map(|_| ()).unwrap_err().to_string()
+            Arc::new(Plugin::new(exec, None, user)).credential().await.map(|_| ()).unwrap_err().to_string()
         };
         let named = "its exec plugin `no-such-login` was not found; Install it: brew install it";
-        assert_eq!([error(User::Local).await, error(User::AtTerminal).await], [named, named]);
-        assert_eq!(error(User::Remote).await, "its exec plugin cannot be started (entity not found)");
+        assert_eq!([error(PluginUser::Local).await, error(PluginUser::AtTerminal).await], [named, named]);
+        assert_eq!(error(PluginUser::Remote).await, "its exec plugin cannot be started (entity not found)");
     }
 
     #[test]
     fn certificates_and_times_with_an_offset_are_read() {
         let status = r#""clientCertificateData": "CERT", "clientKeyData": "KEY", "expirationTimestamp": "2999-01-01T00:00:00+02:00""#;
-        let answer = Answer::of(credential(status).as_bytes(), None).unwrap();
+        let parsed = PluginCredential::of(credential(status).as_bytes(), None).unwrap();
         let mut user = AuthInfo::default();
-        answer.fill(&mut user);
+        parsed.fill(&mut user);
         assert_eq!(user.client_certificate_data.as_deref(), Some("Q0VSVA=="));
-        assert!(user.token.is_none() && answer.is_fresh());
+        assert!(user.token.is_none() && parsed.is_fresh());
     }
 }

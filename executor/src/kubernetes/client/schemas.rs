@@ -12,16 +12,16 @@ use super::Connection;
 use crate::wire::discovery::{Document, OpenApi};
 
 /// Timeout for reading the index. Without the index, objects are written as if nothing were known about them.
-const PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Hashes by group version. Empty if the API server returned none.
 #[derive(Debug, Default)]
-pub(super) struct Schemas(OnceCell<BTreeMap<String, String>>);
+pub(super) struct SchemaHashes(OnceCell<BTreeMap<String, String>>);
 
 impl Connection {
     /// Returns the hash of the schema of a group version. The index is read once per run.
     pub(crate) async fn schema(&self, api_version: &str, deadline: Instant) -> Option<&str> {
-        let deadline = deadline.min(Instant::now() + PATIENCE);
+        let deadline = deadline.min(Instant::now() + READ_TIMEOUT);
         let hashes = self.schemas.0.get_or_init(async || {
             let reply = self.get("/openapi/v3", deadline).await;
             reply.ok().and_then(|reply| read(&reply.body)).unwrap_or_default()

@@ -16,37 +16,37 @@ use tower::Service;
 pub(super) const STREAMS: usize = 100;
 
 /// A service that sends each request on the first connection with fewer than `most` unanswered ones.
-pub(super) struct Spread<S>(Arc<Shared<S>>);
+pub(super) struct Spread<S>(Arc<SpreadConnections<S>>);
 
-struct Shared<S> {
+struct SpreadConnections<S> {
     most: usize,
     open: Box<dyn Fn() -> S + Send + Sync>,
-    connections: Mutex<Vec<Connection<S>>>,
+    connections: Mutex<Vec<Http2Connection<S>>>,
 }
 
-struct Connection<S> {
+struct Http2Connection<S> {
     service: S,
     /// Shared with each unanswered request.
-    unanswered: Arc<()>,
+    pending: Arc<()>,
 }
 
 impl<S: Clone> Spread<S> {
     /// Creates the service. `open` creates a connection that is established with its first request.
     pub(super) fn new(most: usize, open: impl Fn() -> S + Send + Sync + 'static) -> Self {
-        Self(Arc::new(Shared { most, open: Box::new(open), connections: Mutex::default() }))
+        Self(Arc::new(SpreadConnections { most, open: Box::new(open), connections: Mutex::default() }))
     }
 
     fn choose(&self) -> (S, Arc<()>) {
-        let Shared { most, open, connections } = &*self.0;
+        let SpreadConnections { most, open, connections } = &*self.0;
         let mut connections = connections.lock().expect("nothing panics while it holds the lock");
-        let has_room = |it: &&Connection<S>| Arc::strong_count(&it.unanswered) <= *most;
-        if let Some(Connection { service, unanswered }) = connections.iter().find(has_room) {
-            return (service.clone(), unanswered.clone());
+        let has_room = |connection: &&Http2Connection<S>| Arc::strong_count(&connection.pending) <= *most;
+        if let Some(Http2Connection { service, pending }) = connections.iter().find(has_room) {
+            return (service.clone(), pending.clone());
         }
         let service = open();
-        let unanswered = Arc::new(());
-        connections.push(Connection { service: service.clone(), unanswered: unanswered.clone() });
-        (service, unanswered)
+        let pending = Arc::new(());
+        connections.push(Http2Connection { service: service.clone(), pending: pending.clone() });
+        (service, pending)
     }
 }
 
@@ -65,7 +65,7 @@ impl<S> fmt::Debug for Spread<S> {
 impl<R, S: Service<R, Future: Unpin> + Clone> Service<R> for Spread<S> {
     type Response = S::Response;
     type Error = S::Error;
-    type Future = Answer<S::Future>;
+    type Future = ResponseFuture<S::Future>;
 
     /// Is always ready, like the clients that it uses.
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
@@ -73,22 +73,22 @@ impl<R, S: Service<R, Future: Unpin> + Clone> Service<R> for Spread<S> {
     }
 
     fn call(&mut self, request: R) -> Self::Future {
-        let (mut service, unanswered) = self.choose();
-        Answer { answer: service.call(request), _unanswered: unanswered }
+        let (mut service, pending) = self.choose();
+        ResponseFuture { response: service.call(request), _pending: pending }
     }
 }
 
 /// An answer that is awaited.
-pub(super) struct Answer<F> {
-    answer: F,
-    _unanswered: Arc<()>,
+pub(super) struct ResponseFuture<F> {
+    response: F,
+    _pending: Arc<()>,
 }
 
-impl<F: Future + Unpin> Future for Answer<F> {
+impl<F: Future + Unpin> Future for ResponseFuture<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        Pin::new(&mut self.answer).poll(context)
+        Pin::new(&mut self.response).poll(context)
     }
 }
 
@@ -114,9 +114,9 @@ mod tests {
             Poll::Ready(Ok(()))
         }
 
-        fn call(&mut self, answer: oneshot::Receiver<()>) -> Self::Future {
+        fn call(&mut self, response: oneshot::Receiver<()>) -> Self::Future {
             let Self(number) = *self;
-            answer.map(move |answer| answer.map(|()| number)).boxed()
+            response.map(move |response| response.map(|()| number)).boxed()
         }
     }
 
@@ -125,20 +125,20 @@ mod tests {
         let opened = AtomicUsize::new(0);
         let mut spread = Spread::new(2, move || Numbered(opened.fetch_add(1, Ordering::Relaxed)));
         let mut send = || {
-            let (answer, receiver) = oneshot::channel();
-            (answer, spread.call(receiver))
+            let (response, receiver) = oneshot::channel();
+            (response, spread.call(receiver))
         };
         let sent: Vec<_> = (0..5).map(|_| send()).collect();
         let mut numbers = Vec::new();
-        for (answer, awaited) in sent {
-            answer.send(()).unwrap();
+        for (response, awaited) in sent {
+            response.send(()).unwrap();
             numbers.push(awaited.await.unwrap());
         }
         assert_eq!(numbers, [0, 0, 1, 1, 2]);
         // One that is given up frees its place too.
         drop((send(), send()));
-        let (answer, awaited) = send();
-        answer.send(()).unwrap();
+        let (response, awaited) = send();
+        response.send(()).unwrap();
         assert_eq!(awaited.await.unwrap(), 0);
     }
 }

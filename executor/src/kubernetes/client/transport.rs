@@ -22,7 +22,7 @@ use tower::{BoxError, Service, ServiceBuilder, ServiceExt, layer::layer_fn, util
 
 use super::{
     access::ClusterConfig,
-    breaker::{Breaker, Open},
+    breaker::{Breaker, BreakerOpenError},
     obstacle,
     plugin::{self, WithToken},
     spread::{STREAMS, Spread},
@@ -200,8 +200,8 @@ impl Service<Uri> for Dial {
 
 /// Returns the text of the innermost cause. If the breaker is open, returns why the last connection failed.
 pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> Unmasked {
-    let open = sources::sources(error).last().and_then(|error| error.downcast_ref::<Open>());
-    open.map_or_else(|| sources::innermost(error), Open::why)
+    let open = sources::sources(error).last().and_then(|error| error.downcast_ref::<BreakerOpenError>());
+    open.map_or_else(|| sources::innermost(error), BreakerOpenError::why)
 }
 
 /// Reports whether the server cannot have processed the request: there was no connection, or the server has stated that it did

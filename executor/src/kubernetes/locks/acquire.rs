@@ -19,7 +19,7 @@ use crate::{
         client::{Deadline, fence},
         objects::{
             Cluster,
-            lease::{self, Claim, Error, RENEWAL, TERM, Taken},
+            lease::{self, Error, HeldLease, LeaseClaim, RENEWAL, TERM},
         },
     },
     policy::deployment::{self, Deployment},
@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// What a run says of itself.
 #[derive(Clone, Copy)]
-pub(super) struct Wish<'a> {
+pub(super) struct LockRequest<'a> {
     pub(super) deployment: &'a Deployment,
     /// Whether the plan has all objects, and so shows their namespace. Otherwise the record does.
     pub(super) is_whole: bool,
@@ -43,57 +43,57 @@ pub(super) struct Wish<'a> {
 }
 
 /// The results on one cluster.
-pub(super) struct Pair {
+pub(super) struct LeasePair {
     pub(super) first: Acquired,
     /// `None` if the objects are in the lock namespace, or if the run is refused anyway.
     pub(super) beside: Option<Acquired>,
     /// What the first Lease records, if the run goes on without it because another team has it.
-    pub(super) passed: Option<Taken>,
+    pub(super) passed: Option<HeldLease>,
 }
 
 /// Result of acquiring a Lease.
 pub(super) struct Acquired {
     pub(super) cluster: Arc<Cluster>,
-    pub(super) claim: Claim,
+    pub(super) claim: LeaseClaim,
     /// Until when the run may rely on the Lease, by the clock of the fence.
     pub(super) until: Duration,
-    pub(super) taken: Result<Taken, Error>,
+    pub(super) taken: Result<HeldLease, Error>,
     /// An error if the Lease was taken, but the run cannot begin with it.
     pub(super) usable: Result<(), Error>,
 }
 
 /// Acquires the Leases of all clusters at the same time.
-pub(super) async fn all(claims: Vec<(Arc<Cluster>, Claim)>, wishes: &[Wish<'_>]) -> Vec<Pair> {
+pub(super) async fn all(claims: Vec<(Arc<Cluster>, LeaseClaim)>, lock_requests: &[LockRequest<'_>]) -> Vec<LeasePair> {
     let began = Instant::now();
     let mut takes = Vec::new();
-    for ((cluster, claim), &wish) in claims.into_iter().zip(wishes) {
-        takes.push(Pair::take(cluster, claim, wish));
+    for ((cluster, claim), &lock_request) in claims.into_iter().zip(lock_requests) {
+        takes.push(LeasePair::take(cluster, claim, lock_request));
     }
     let all = join_all(takes).await;
     // While one cluster kept the run waiting, the Leases of all may have come close to their end.
-    if began.elapsed() < TIMES.renewal { all } else { join_all(all.into_iter().map(Pair::renewed)).await }
+    if began.elapsed() < TIMES.renewal { all } else { join_all(all.into_iter().map(LeasePair::renewed)).await }
 }
 
 /// Returns the namespace of a deployment's objects, by the record in a Lease if that has it.
-pub(super) fn home(lease: Option<&Taken>, run: &Deployment) -> String {
-    let all = lease.map(|it| it.deployments_before(&run.design, &run.run)).unwrap_or_default();
+pub(super) fn home(lease: Option<&HeldLease>, run: &Deployment) -> String {
+    let all = lease.map(|lease| lease.deployments_before(&run.design, &run.run)).unwrap_or_default();
     let recorded = deployment::position(&all, run).map(|ix| &all[ix].namespace);
-    recorded.filter(|it| !it.is_empty()).unwrap_or(&run.namespace).clone()
+    recorded.filter(|namespace| !namespace.is_empty()).unwrap_or(&run.namespace).clone()
 }
 
-impl Pair {
-    async fn take(cluster: Arc<Cluster>, claim: Claim, wish: Wish<'_>) -> Self {
-        let take = |claim: Claim| Acquired::after_earlier_owner(cluster.clone(), claim, wish);
+impl LeasePair {
+    async fn take(cluster: Arc<Cluster>, claim: LeaseClaim, lock_request: LockRequest<'_>) -> Self {
+        let take = |claim: LeaseClaim| Acquired::after_earlier_owner(cluster.clone(), claim, lock_request);
         let beside = |home: &str| OptionFuture::from((home != claim.namespace).then(|| take(claim.beside(home))));
-        let first = || Self::first(&cluster, &claim, wish);
-        let ((first, passed), mut beside) = if wish.is_whole {
-            tokio::join!(first(), beside(&wish.deployment.namespace))
+        let first = || Self::first(&cluster, &claim, lock_request);
+        let ((first, passed), mut beside) = if lock_request.is_whole {
+            tokio::join!(first(), beside(&lock_request.deployment.namespace))
         } else {
             let (first, passed) = first().await;
             if passed.is_none() && !matches!(first.taken, Ok(_) | Err(Error::Forbidden | Error::Barred(_))) {
                 return Self { first, beside: None, passed };
             }
-            let beside = beside(&home(first.taken.as_ref().ok().or(passed.as_ref()), wish.deployment)).await;
+            let beside = beside(&home(first.taken.as_ref().ok().or(passed.as_ref()), lock_request.deployment)).await;
             ((first, passed), beside)
         };
         let end = Instant::now() + FOR_THE_LOSER;
@@ -103,28 +103,33 @@ impl Pair {
             sleep(PAUSE).await;
             beside = Some(take(claim.clone()).await);
         }
-        let can_lock = |it: &Acquired| {
-            it.claim.namespace == wish.deployment.namespace && matches!(it.taken, Ok(_) | Err(Error::Held { .. }))
+        let can_lock = |acquired: &Acquired| {
+            acquired.claim.namespace == lock_request.deployment.namespace
+                && matches!(acquired.taken, Ok(_) | Err(Error::Held { .. }))
         };
         let mut pair = Self { passed: passed.filter(|_| beside.as_ref().is_some_and(can_lock)), first, beside };
-        if !wish.removes {
+        if !lock_request.removes {
             pair.share_kinds().await;
         }
         pair
     }
 
     /// Takes the Lease in the lock namespace. If the run may go on without it, also returns what it records.
-    async fn first(cluster: &Arc<Cluster>, claim: &Claim, wish: Wish<'_>) -> (Acquired, Option<Taken>) {
+    async fn first(
+        cluster: &Arc<Cluster>,
+        claim: &LeaseClaim,
+        lock_request: LockRequest<'_>,
+    ) -> (Acquired, Option<HeldLease>) {
         let end = Instant::now() + FOR_THE_LOSER;
         loop {
-            let first = Acquired::after_earlier_owner(cluster.clone(), claim.clone(), wish).await;
-            let (Err(Error::Held { holder, .. }), true) = (&first.taken, wish.is_confined) else {
+            let first = Acquired::after_earlier_owner(cluster.clone(), claim.clone(), lock_request).await;
+            let (Err(Error::Held { holder, .. }), true) = (&first.taken, lock_request.is_confined) else {
                 return (first, None);
             };
             let read = claim.read(cluster, &mut lease::deadline()).await.ok().flatten();
-            let last = read.as_ref().and_then(|it| it.before.as_ref());
-            let is_still_held = last.is_some_and(|it| it.run == run_of(holder) && !it.has_ended());
-            let passed = read.filter(|it| witness::is_elsewhere(it, wish.deployment));
+            let last = read.as_ref().and_then(|lease| lease.before.as_ref());
+            let is_still_held = last.is_some_and(|last_run| last_run.run == run_of(holder) && !last_run.has_ended());
+            let passed = read.filter(|lease| witness::is_elsewhere(lease, lock_request.deployment));
             if passed.is_some() || is_still_held || Instant::now() >= end {
                 return (first, passed);
             }
@@ -155,19 +160,19 @@ impl Pair {
 
 impl Acquired {
     /// Takes the Lease. If an earlier owner of the same run has it, waits until it expires.
-    async fn after_earlier_owner(cluster: Arc<Cluster>, claim: Claim, wish: Wish<'_>) -> Self {
+    async fn after_earlier_owner(cluster: Arc<Cluster>, claim: LeaseClaim, lock_request: LockRequest<'_>) -> Self {
         let end = Instant::now() + 2 * TERM;
         loop {
-            let acquired = Self::take(cluster.clone(), claim.clone(), wish.removes).await;
+            let acquired = Self::take(cluster.clone(), claim.clone(), lock_request.removes).await;
             let Err(Error::Held { holder, .. }) = &acquired.taken else { return acquired };
             let waits = run_of(holder) == run_of(&claim.holder) && Instant::now() < end;
-            if !waits || wish.stop.run_until_cancelled(sleep(Duration::from_millis(500))).await.is_none() {
+            if !waits || lock_request.stop.run_until_cancelled(sleep(Duration::from_millis(500))).await.is_none() {
                 return acquired;
             }
         }
     }
 
-    async fn take(cluster: Arc<Cluster>, claim: Claim, removes: bool) -> Self {
+    async fn take(cluster: Arc<Cluster>, claim: LeaseClaim, removes: bool) -> Self {
         let mut deadline = lease::lock_deadline();
         // Read before the request is sent, so that the server's clock starts no earlier.
         let until = fence::now() + TIMES.held_for;

@@ -17,7 +17,7 @@ use crate::{
         },
         objects::{
             Cluster,
-            lease::{self, Claim, Leave, RENEWAL_AGAIN, Taken},
+            lease::{self, HeldLease, LeaseClaim, RENEWAL_AGAIN, ReleaseReason},
         },
     },
     policy::deployment::{self, Deployment},
@@ -25,9 +25,9 @@ use crate::{
 
 pub(super) struct Held {
     pub(super) cluster: Arc<Cluster>,
-    pub(super) claim: Claim,
+    pub(super) claim: LeaseClaim,
     pub(super) fence: Arc<Fence>,
-    pub(super) lease: Mutex<State>,
+    pub(super) lease: Mutex<LeaseState>,
     /// Whether the run has the Lease in the lock namespace too, and relies on that one.
     pub(super) is_second: bool,
     /// What the Lease records once the run has ended.
@@ -35,9 +35,9 @@ pub(super) struct Held {
 }
 
 /// State of a run's Lease, as far as it is known.
-pub(super) enum State {
+pub(super) enum LeaseState {
     /// The run holds it. This is its last known state.
-    Ours(Taken),
+    Ours(HeldLease),
     /// It is unknown whether the run holds it.
     Unknown,
     /// It was lost to another run, or released.
@@ -45,7 +45,7 @@ pub(super) enum State {
 }
 
 /// Reason why a renewal proved nothing.
-enum Unproven {
+enum RenewalError {
     /// The Lease is lost, so no later renewal will prove anything either.
     Lost(String),
     /// The next renewal may succeed.
@@ -56,8 +56,8 @@ impl Held {
     /// Returns the Lease if it was acquired, or may have been although the answer was lost.
     pub(super) fn of(Acquired { cluster, claim, until, taken, .. }: &Acquired, is_second: bool) -> Option<Self> {
         let state = match taken {
-            Ok(taken) => State::Ours(taken.clone()),
-            Err(lease::Error::Failed(_)) if cluster.given_up().is_none() => State::Unknown,
+            Ok(taken) => LeaseState::Ours(taken.clone()),
+            Err(lease::Error::Failed(_)) if cluster.given_up().is_none() => LeaseState::Unknown,
             Err(_) => return None,
         };
         let cluster = cluster.clone();
@@ -75,7 +75,7 @@ impl Held {
     /// the run only if another run has it.
     pub(super) async fn keep(&self) -> String {
         let why = self.keep_while_proven().await;
-        if self.is_second && !matches!(*self.lease.lock().await, State::Over) {
+        if self.is_second && !matches!(*self.lease.lock().await, LeaseState::Over) {
             std::future::pending::<()>().await;
         }
         why
@@ -93,12 +93,12 @@ impl Held {
             // A busy API server takes its time. What remains is enough for another attempt, if the answer was lost.
             match self.renew(left * 2 / 3).await {
                 Ok(()) => trouble.clear(),
-                Err(Unproven::NotNow(why)) => {
+                Err(RenewalError::NotNow(why)) => {
                     tracing::warn!(cluster = self.cluster.name, why, "cannot renew the run's Lease");
                     trouble = why;
                     pause = Some(RENEWAL_AGAIN);
                 }
-                Err(Unproven::Lost(why)) => {
+                Err(RenewalError::Lost(why)) => {
                     self.fence.shut();
                     return why;
                 }
@@ -115,64 +115,66 @@ impl Held {
         )
     }
 
-    async fn renew(&self, within: Duration) -> Result<(), Unproven> {
+    async fn renew(&self, within: Duration) -> Result<(), RenewalError> {
         let Self { cluster, claim, fence, lease: state, .. } = self;
         let mut state = state.lock().await;
         // Otherwise it is being released.
-        let State::Ours(known) = &*state else { return std::future::pending().await };
+        let LeaseState::Ours(known) = &*state else { return std::future::pending().await };
         let sent = fence::now();
         match claim.renew(cluster, known, &mut Deadline::fixed(Instant::now() + within)).await {
             Ok(renewed) => {
-                *state = State::Ours(renewed);
+                *state = LeaseState::Ours(renewed);
                 // If the fence has been shut meanwhile, the next check notices.
                 fence.extend(sent + TIMES.held_for, fence::now());
                 Ok(())
             }
             Err(lease::Error::Held { holder, .. }) => {
-                *state = State::Over;
-                Err(Unproven::Lost(format!("run {} has taken over cluster {}", run_of(&holder), cluster.name)))
+                *state = LeaseState::Over;
+                Err(RenewalError::Lost(format!("run {} has taken over cluster {}", run_of(&holder), cluster.name)))
             }
             // The run has deleted the namespace that the Lease was in.
             Err(lease::Error::Gone)
-                if claim.is_beside() && claim.record.as_ref().is_some_and(|it| it.run.undeploys()) =>
+                if claim.is_beside() && claim.record.as_ref().is_some_and(|record| record.run.undeploys()) =>
             {
                 fence.extend(sent + TIMES.held_for, fence::now());
                 Ok(())
             }
             Err(lease::Error::Gone) => {
-                *state = State::Unknown;
+                *state = LeaseState::Unknown;
                 let name = &cluster.name;
-                Err(Unproven::Lost(format!(
+                Err(RenewalError::Lost(format!(
                     "its Lease on cluster {name} is gone, so another run may have been there since"
                 )))
             }
-            Err(lease::Error::Failed(why) | lease::Error::Denied(why)) => Err(Unproven::NotNow(why)),
-            Err(lease::Error::Forbidden) => Err(Unproven::NotNow("the credentials no longer permit writing it".into())),
-            Err(lease::Error::NoNamespace) => Err(Unproven::NotNow("its namespace is gone".into())),
+            Err(lease::Error::Failed(why) | lease::Error::Denied(why)) => Err(RenewalError::NotNow(why)),
+            Err(lease::Error::Forbidden) => {
+                Err(RenewalError::NotNow("the credentials no longer permit writing it".into()))
+            }
+            Err(lease::Error::NoNamespace) => Err(RenewalError::NotNow("its namespace is gone".into())),
             Err(lease::Error::Barred(webhook)) => {
-                Err(Unproven::NotNow(format!("the API server cannot call webhook {webhook}")))
+                Err(RenewalError::NotNow(format!("the API server cannot call webhook {webhook}")))
             }
         }
     }
 
-    pub(super) async fn release(&self, end: Leave, mut deadline: Deadline) {
+    pub(super) async fn release(&self, end: ReleaseReason, mut deadline: Deadline) {
         let Self { cluster, fence, lease: state, .. } = self;
         let mut claim = self.claim.clone();
         let deployments = self.deployments.get();
-        claim.record.iter_mut().for_each(|it| it.deployments = deployments.map(|all| deployment::text(all)));
+        claim.record.iter_mut().for_each(|record| record.deployments = deployments.map(|all| deployment::text(all)));
         let end = match (end, deployments.map(Vec::is_empty)) {
             // Another copy stays, or what hides this one.
-            (Leave::AllGone, Some(false)) => Leave::Ended(Verdict::Succeeded),
-            (Leave::Ended(_), Some(true)) if self.is_second => Leave::AllGone,
+            (ReleaseReason::AllGone, Some(false)) => ReleaseReason::Ended(Verdict::Succeeded),
+            (ReleaseReason::Ended(_), Some(true)) if self.is_second => ReleaseReason::AllGone,
             _ => end,
         };
         fence.shut();
         // Waits for a renewal in flight.
         let released = match tokio::time::timeout_at(deadline.at(), state.lock()).await {
-            Ok(mut state) => match std::mem::replace(&mut *state, State::Over) {
-                State::Ours(taken) => claim.release(cluster, Some(taken), end, &mut deadline).await,
-                State::Unknown => claim.release(cluster, None, end, &mut deadline).await,
-                State::Over => Ok(()),
+            Ok(mut state) => match std::mem::replace(&mut *state, LeaseState::Over) {
+                LeaseState::Ours(taken) => claim.release(cluster, Some(taken), end, &mut deadline).await,
+                LeaseState::Unknown => claim.release(cluster, None, end, &mut deadline).await,
+                LeaseState::Over => Ok(()),
             },
             Err(_) => Err(lease::Error::Failed("there was no time left".into())),
         };

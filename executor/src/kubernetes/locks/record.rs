@@ -13,15 +13,15 @@ use crate::{
     kubernetes::{
         client::Deadline,
         objects::{
-            Cluster, Record,
-            lease::{self, Claim, Leave, Taken},
-            revisions::{self, Revisions},
+            Cluster, DeploymentRecord,
+            lease::{self, HeldLease, LeaseClaim, ReleaseReason},
+            revisions::{self, RevisionStore},
         },
     },
     policy::deployment::{self, Deployment},
 };
 
-pub(crate) struct OnCluster {
+pub(crate) struct ClusterDeploymentRecord {
     pub(crate) cluster: Arc<Cluster>,
     /// What was recorded of the run's deployment.
     pub(crate) former: Option<Deployment>,
@@ -34,21 +34,21 @@ pub(crate) struct OnCluster {
     /// What the run leaves of its deployment, once it has ended.
     pub(crate) after: OnceLock<Option<Deployment>>,
     /// That of the Lease which the run relies on.
-    claim: Claim,
+    claim: LeaseClaim,
     /// That of the Lease beside the objects, if their namespace did not exist when the run began.
-    late: Option<Claim>,
+    late: Option<LeaseClaim>,
 }
 
 /// Notes that a run has only the Lease beside its objects.
-pub(super) fn limit_scope(cluster: &Cluster, lease: Option<&Taken>, run: &Deployment) {
-    let all = lease.map(|it| it.deployments_before(&run.design, "")).unwrap_or_default();
-    cluster.scope.get_or_init(|| all.into_iter().flat_map(|it| it.namespaces).collect());
+pub(super) fn limit_scope(cluster: &Cluster, lease: Option<&HeldLease>, run: &Deployment) {
+    let all = lease.map(|lease| lease.deployments_before(&run.design, "")).unwrap_or_default();
+    cluster.scope.get_or_init(|| all.into_iter().flat_map(|deployment| deployment.namespaces).collect());
 }
 
 /// Tells the actions of a run what these Leases record of its deployment. Returns that, and the other copies of the design.
 pub(super) fn read<'a>(
     cluster: &Cluster,
-    leases: impl Iterator<Item = &'a Taken>,
+    leases: impl Iterator<Item = &'a HeldLease>,
     run: &Deployment,
 ) -> (Option<Deployment>, Vec<Deployment>) {
     let mut others = Vec::new();
@@ -61,7 +61,7 @@ pub(super) fn read<'a>(
     cluster.copies.get_or_init(|| copies.flat_map(|copy| copy.default_namespaces.clone()).collect());
     if let Some(Deployment { namespaces, acknowledged, fleet_name, partial, .. }) = &former {
         let has_copies = others.iter().any(|other| !other.is_removed);
-        cluster.record.get_or_init(|| Record {
+        cluster.record.get_or_init(|| DeploymentRecord {
             namespaces: namespaces.clone(),
             acknowledged: acknowledged.clone(),
             has_copies,
@@ -82,15 +82,16 @@ pub(super) async fn mask_former_values(cluster: &Cluster, former: Option<&Deploy
     }
 }
 
-impl OnCluster {
+impl ClusterDeploymentRecord {
     /// Returns `None` if the run has no Lease, and will not create one. `passed` is the Lease that another team holds.
     pub(super) fn of(
         lock: &Acquired,
         second: Option<&Acquired>,
-        passed: Option<&Taken>,
+        passed: Option<&HeldLease>,
         run: &Deployment,
     ) -> Option<Self> {
-        let is_late = |it: &Acquired| it.claim.is_beside() && it.taken == Err(lease::Error::NoNamespace);
+        let is_late =
+            |acquired: &Acquired| acquired.claim.is_beside() && acquired.taken == Err(lease::Error::NoNamespace);
         if lock.taken.is_err() && !is_late(lock) {
             return None;
         }
@@ -102,10 +103,10 @@ impl OnCluster {
             former,
             without_lost: OnceCell::new(),
             others,
-            namespaces: leases.clone().map(|it| it.claim.namespace.clone()).collect(),
+            namespaces: leases.clone().map(|lease| lease.claim.namespace.clone()).collect(),
             after: OnceLock::new(),
             claim: lock.claim.clone(),
-            late: leases.into_iter().find(|it| is_late(it)).map(|it| it.claim.clone()),
+            late: leases.into_iter().find(|lease| is_late(lease)).map(|lease| lease.claim.clone()),
         })
     }
 
@@ -113,7 +114,7 @@ impl OnCluster {
     /// plan would count as stored for ever.
     pub(crate) async fn checked_former(&self, deadline: Instant) -> Option<&Deployment> {
         let former = self.former.as_ref()?;
-        let revisions = Revisions { cluster: &self.cluster, design: &former.design, deadline };
+        let revisions = RevisionStore { cluster: &self.cluster, design: &former.design, deadline };
         self.without_lost.get_or_init(|| revisions.without_lost(former)).await;
         self.known_former()
     }
@@ -124,19 +125,22 @@ impl OnCluster {
     }
 
     /// Returns the deployments that a Lease of the run is to record; `None` until the run has ended.
-    pub(super) fn for_lease(&self, claim: &Claim) -> Option<Vec<Deployment>> {
+    pub(super) fn for_lease(&self, claim: &LeaseClaim) -> Option<Vec<Deployment>> {
         let has_lock_namespace = !self.claim.is_beside();
         let own = match self.after.get()?.clone() {
             Some(own) => Some(Deployment { is_shared: own.is_shared || has_lock_namespace, ..own }),
-            None => self.former.as_ref().filter(|it| it.is_shared && !has_lock_namespace).map(Deployment::removed),
+            None => {
+                self.former.as_ref().filter(|former| former.is_shared && !has_lock_namespace).map(Deployment::removed)
+            }
         };
-        let others = self.others.iter().filter(|it| !claim.is_beside() || it.namespace == claim.namespace);
+        let others =
+            self.others.iter().filter(|deployment| !claim.is_beside() || deployment.namespace == claim.namespace);
         Some(others.cloned().chain(own).collect())
     }
 
     /// Lets the Lease beside the objects follow them: into a namespace that the run has created, and out of one that they have left.
-    pub(super) async fn finish(&self, end: Leave, mut deadline: Deadline) {
-        let (Leave::Ended(verdict), Some(Some(own))) = (end, self.after.get()) else { return };
+    pub(super) async fn finish(&self, end: ReleaseReason, mut deadline: Deadline) {
+        let (ReleaseReason::Ended(verdict), Some(Some(own))) = (end, self.after.get()) else { return };
         if self.cluster.given_up().is_some() {
             return;
         }
@@ -144,14 +148,14 @@ impl OnCluster {
         if let Some(late) = &self.late {
             result = self.ended(late.clone(), verdict).create_released(&self.cluster, &mut deadline).await;
         }
-        let is_left = |it: &&Deployment| {
-            let is_used = self.others.iter().chain([own]).any(|other| other.namespace == it.namespace);
-            !it.namespace.is_empty() && !is_used && !self.namespaces.contains(&it.namespace)
+        let is_left = |former: &&Deployment| {
+            let is_used = self.others.iter().chain([own]).any(|other| other.namespace == former.namespace);
+            !former.namespace.is_empty() && !is_used && !self.namespaces.contains(&former.namespace)
         };
         if let Some(former) = self.former.as_ref().filter(is_left) {
             let claim = self.claim.beside(&former.namespace);
             result = match claim.take(&self.cluster, &mut deadline).await {
-                Ok(taken) => claim.release(&self.cluster, Some(taken), Leave::AllGone, &mut deadline).await,
+                Ok(taken) => claim.release(&self.cluster, Some(taken), ReleaseReason::AllGone, &mut deadline).await,
                 Err(error) => Err(error),
             };
         }
@@ -160,7 +164,7 @@ impl OnCluster {
         }
     }
 
-    fn ended(&self, mut claim: Claim, verdict: Verdict) -> Claim {
+    fn ended(&self, mut claim: LeaseClaim, verdict: Verdict) -> LeaseClaim {
         let deployments = self.for_lease(&claim).map(|all| deployment::text(&all));
         if let Some(record) = &mut claim.record {
             record.run = record.run.ended(verdict);

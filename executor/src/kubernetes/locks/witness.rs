@@ -4,7 +4,7 @@
 use switchyard_proto::v1::DeploymentState;
 
 use crate::{
-    kubernetes::objects::lease::{LastRun, Taken},
+    kubernetes::objects::lease::{HeldLease, LastRun},
     policy::deployment::{self, Deployment},
 };
 
@@ -23,16 +23,16 @@ pub(crate) enum Closed {
 /// far as the new owner has got them. If the run `creates_namespaces`, its earlier owners may have had none beside the objects.
 pub(super) fn closed(
     run: &Deployment,
-    shared: Option<&Taken>,
-    beside: Option<&Taken>,
+    shared: Option<&HeldLease>,
+    beside: Option<&HeldLease>,
     creates_namespaces: bool,
 ) -> Option<Closed> {
-    let [last, last_beside] = [shared, beside].map(|lease| lease.and_then(|it| it.before.as_deref()));
-    let is_own = |it: &&LastRun| it.run == run.run;
-    if let Some(own) = [last, last_beside].into_iter().flatten().filter(is_own).find(|it| it.has_ended()) {
+    let [last, last_beside] = [shared, beside].map(|lease| lease.and_then(|taken| taken.before.as_deref()));
+    let is_own = |last_run: &&LastRun| last_run.run == run.run;
+    if let Some(own) = [last, last_beside].into_iter().flatten().filter(is_own).find(|last_run| last_run.has_ended()) {
         return Some(Closed::Ended { verdict: own.verdict.clone(), at: own.end.clone() });
     }
-    if let Some(other) = last_beside.filter(|it| !is_own(it)) {
+    if let Some(other) = last_beside.filter(|last_run| !is_own(last_run)) {
         return Some(Closed::Overtaken(other.run.clone()));
     }
     let Some(shared) = shared else {
@@ -44,28 +44,31 @@ pub(super) fn closed(
 }
 
 /// Reports whether the runs that have had the shared Lease since `run` began were all of other copies. `beside` shows the run as open.
-fn has_only_other_copies(run: &Deployment, shared: &Taken, beside: Option<&Taken>) -> bool {
+fn has_only_other_copies(run: &Deployment, shared: &HeldLease, beside: Option<&HeldLease>) -> bool {
     // An earlier release does not say on which copy it has worked.
     if shared.before.as_ref().is_some_and(|last| !last.is_recorded && last.deployment.is_none()) {
         return false;
     }
-    let own = |lease: &Taken| {
+    let own = |lease: &HeldLease| {
         let mut all = lease.deployments_before(&run.design, &run.run);
         deployment::position(&all, run).map(|position| all.swap_remove(position))
     };
     match (own(shared), beside) {
         (Some(own), _) if own.run == run.run => own.state == DeploymentState::Unknown,
-        (in_shared, Some(beside)) => in_shared.map(|it| it.serial) <= own(beside).map(|it| it.serial),
+        (in_shared, Some(beside)) => {
+            in_shared.map(|deployment| deployment.serial) <= own(beside).map(|deployment| deployment.serial)
+        }
         (_, None) => false,
     }
 }
 
 /// Reports whether the last run of a Lease is in progress, and is known to have nothing to do with the namespace of `run`.
-pub(super) fn is_elsewhere(lease: &Taken, run: &Deployment) -> bool {
+pub(super) fn is_elsewhere(lease: &HeldLease, run: &Deployment) -> bool {
     let Some(other) = lease.before.as_ref().and_then(|last| last.deployment.as_ref()) else { return false };
     let recorded = deployment::position(&lease.deployments, other).map(|position| &lease.deployments[position]);
-    [other].into_iter().chain(recorded).all(|it| {
-        !it.namespaces.contains(&run.namespace) && !it.default_namespaces.iter().any(|it| it == run.default_namespace())
+    [other].into_iter().chain(recorded).all(|deployment| {
+        !deployment.namespaces.contains(&run.namespace)
+            && !deployment.default_namespaces.iter().any(|namespace| namespace == run.default_namespace())
     })
 }
 
@@ -93,7 +96,7 @@ mod tests {
     }
 
     /// Lets a run take a Lease, and be lost.
-    fn take(lease: &mut Taken, run: &Deployment) {
+    fn take(lease: &mut HeldLease, run: &Deployment) {
         lease.deployments = lease.deployments_before(&run.design, &run.run);
         let last = LastRun::begin(&run.run, "plan", "1", Operation::Deploy, String::new());
         lease.before = Some(Box::new(LastRun { deployment: Some(run.clone()), ..last }));
@@ -109,7 +112,7 @@ mod tests {
             caller in "(team)?",
         ) {
             let own = run("own", "a", &caller);
-            let mut shared = Taken::default();
+            let mut shared = HeldLease::default();
             take(&mut shared, &own);
             let mut beside = shared.clone();
             for (number, (namespace, (takes_shared, takes_beside))) in later.iter().enumerate() {
@@ -125,11 +128,11 @@ mod tests {
     #[test]
     fn an_end_in_either_lease_and_a_deleted_lease_close_a_run() {
         let own = run("own", "a", "team");
-        let mut open = Taken::default();
-        let new = Taken::default();
+        let mut open = HeldLease::default();
+        let new = HeldLease::default();
         take(&mut open, &own);
         let mut ended = open.clone();
-        ended.before = open.before.as_ref().map(|it| Box::new(it.ended(Verdict::Cancelled)));
+        ended.before = open.before.as_ref().map(|last_run| Box::new(last_run.ended(Verdict::Cancelled)));
         for (shared, beside) in [(&open, &ended), (&ended, &open)] {
             assert!(matches!(closed(&own, Some(shared), Some(beside), false), Some(Closed::Ended { .. })));
         }

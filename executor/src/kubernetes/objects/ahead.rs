@@ -17,14 +17,14 @@ const KIND: &str = "CustomResourceDefinition";
 
 /// The list that a run may use in place of its own.
 #[derive(Default)]
-pub(crate) struct Ahead {
-    list: Mutex<Option<AbortOnDropHandle<Option<Definitions>>>>,
+pub(crate) struct PrefetchedCrds {
+    list: Mutex<Option<AbortOnDropHandle<Option<CrdList>>>>,
     /// The run before this one, once this one has the lock.
     locked_after: OnceLock<Option<LastRun>>,
 }
 
 /// A complete list.
-pub(crate) struct Definitions {
+pub(crate) struct CrdList {
     design_id: String,
     /// The run that had the lock last when the list was requested.
     after: LastRun,
@@ -40,8 +40,8 @@ pub(crate) async fn list(
     after: LastRun,
     room: &Budget,
     deadline: Instant,
-) -> Option<Definitions> {
-    let wanted = holdings::Wanted {
+) -> Option<CrdList> {
+    let wanted = holdings::ObjectQuery {
         label: (DESIGN_LABEL, design_id),
         api_version: API_VERSION,
         kind: KIND,
@@ -53,11 +53,11 @@ pub(crate) async fn list(
     let keep = |text: &str| Some(memory.take(text.len()).ok().map(|()| Box::<str>::from(text)));
     let listed = holdings::objects(cluster, &wanted, room, deadline, keep).await.ok()?;
     let items = listed.kept.into_iter().collect::<Option<_>>()?;
-    Some(Definitions { design_id: design_id.into(), after, items, _memory: memory })
+    Some(CrdList { design_id: design_id.into(), after, items, _memory: memory })
 }
 
-impl Ahead {
-    pub(crate) fn set(&self, list: AbortOnDropHandle<Option<Definitions>>) {
+impl PrefetchedCrds {
+    pub(crate) fn set(&self, list: AbortOnDropHandle<Option<CrdList>>) {
         *self.list.lock().expect("nothing panics while it holds the lock") = Some(list);
     }
 
@@ -67,12 +67,12 @@ impl Ahead {
     }
 
     /// Waits for the list of a design's objects of this kind, if there is one that counts.
-    pub(crate) async fn take(&self, design_id: &str, kind: &Kind, deadline: Instant) -> Option<Definitions> {
+    pub(crate) async fn take(&self, design_id: &str, kind: &Kind, deadline: Instant) -> Option<CrdList> {
         if (kind.api_version.as_str(), kind.kind.as_str()) != (API_VERSION, KIND) {
             return None;
         }
         let list = self.list.lock().expect("nothing panics while it holds the lock").take()?;
-        let list = timeout_at(deadline, list).await.ok()?.ok()?.filter(|it| it.design_id == design_id)?;
+        let list = timeout_at(deadline, list).await.ok()?.ok()?.filter(|crds| crds.design_id == design_id)?;
         self.locked_after.get().is_none_or(|before| before.as_ref() == Some(&list.after)).then_some(list)
     }
 }

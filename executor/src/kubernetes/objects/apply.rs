@@ -14,17 +14,17 @@ use tokio::time::Instant;
 pub(crate) use self::around::{autoscalers, validate_as_new};
 use super::{
     Change, Cluster, Storing, listing,
-    object::{self, Found},
+    object::{self, ReadResult},
 };
 use crate::{
     kubernetes::client::{Reply, discovery::Resource, warnings},
     policy::{
         diff::changes::{self, FieldDiff},
-        managed_fields::{self, Entry},
-        ownership::{is_of_a_design, without_marks},
-        responses::classify::{self, Effect, Subject, Verdict},
+        managed_fields::{self, ManagedFieldsEntry},
+        ownership::{is_of_a_design, without_ownership_metadata},
+        responses::classify::{self, RequestEffect, Subject, Verdict},
     },
-    wire::{List, Metadata, borrowed::Object},
+    wire::{List, Metadata, borrowed::BorrowedObject},
 };
 
 /// An object to apply.
@@ -48,7 +48,7 @@ pub(crate) struct Patch<'a> {
 
 /// The object in the cluster after the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedObject {
     pub(crate) change: Change,
     pub(crate) namespace: String,
     pub(crate) uid: String,
@@ -67,9 +67,9 @@ pub(crate) struct Applied {
 
 /// Result of a dry run.
 #[derive(Default)]
-pub(crate) struct Rehearsed {
+pub(crate) struct DryRunApplied {
     /// The current object, with the change that would be made.
-    pub(crate) applied: Applied,
+    pub(crate) applied: AppliedObject,
     pub(crate) diff: Vec<FieldDiff>,
     /// Number of further fields that differ.
     pub(crate) diff_left_out: u32,
@@ -83,39 +83,39 @@ pub(crate) struct Rehearsed {
 
 /// Whether the design's marks count as a difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Marks {
+pub(crate) enum OwnershipDiff {
     Count,
     Aside,
 }
 
 /// Result of a PATCH, and the server's warnings.
-pub(crate) struct Outcome<T> {
+pub(crate) struct PatchOutcome<T> {
     pub(crate) result: Result<T, Verdict>,
     pub(crate) warnings: Vec<String>,
 }
 
 /// Applies the object.
-pub(crate) async fn apply(cluster: &Cluster, what: &Patch<'_>, deadline: Instant) -> Outcome<Applied> {
+pub(crate) async fn apply(cluster: &Cluster, what: &Patch<'_>, deadline: Instant) -> PatchOutcome<AppliedObject> {
     let sent = Instant::now();
     let reply = match send(cluster, what, Storing::Yes, deadline).await {
         Ok(reply) => reply,
-        Err(verdict) => return Outcome { result: Err(verdict), warnings: Vec::new() },
+        Err(verdict) => return PatchOutcome { result: Err(verdict), warnings: Vec::new() },
     };
     // A write by an earlier attempt whose answer was lost counts as a write by this step.
     let took = what.lost_since.unwrap_or(sent).elapsed();
-    let answered = Answered { created: reply.status == StatusCode::CREATED, date: reply.date(), took };
+    let response_info = ResponseSummary { created: reply.status == StatusCode::CREATED, date: reply.date(), took };
     let warnings = masked_warnings(cluster, &reply, what);
     let result = serde_json::from_slice(&reply.body)
-        .map_err(|_| classify::unexpected_answer(&what.subject, "it is not an object"))
-        .and_then(|object| proof(cluster, what, object, &answered))
-        .map(|applied| Applied { body: reply.body.clone(), ..applied });
+        .map_err(|_| classify::unexpected_response(&what.subject, "it is not an object"))
+        .and_then(|object| proof(cluster, what, object, &response_info))
+        .map(|applied| AppliedObject { body: reply.body.clone(), ..applied });
     let result = match result {
         Ok(applied) if applied.unsure && Box::pin(was_the_same(cluster, what, &applied, deadline)).await => {
-            Ok(Applied { change: Change::Unchanged, ..applied })
+            Ok(AppliedObject { change: Change::Unchanged, ..applied })
         }
         result => result,
     };
-    Outcome { result, warnings }
+    PatchOutcome { result, warnings }
 }
 
 /// Fails if the API server would refuse to apply the object. Nothing is stored.
@@ -156,14 +156,14 @@ pub(crate) async fn edit(
 
 /// Applies the object in a dry run (S22): the API server processes the request but does not store the result. `before` is the object
 /// as it is, if that is known; otherwise it is read if it exists.
-pub(crate) async fn rehearse(
+pub(crate) async fn dry_run(
     cluster: &Cluster,
     what: &Patch<'_>,
-    marks: Marks,
+    ownership_diff: OwnershipDiff,
     before: Option<Value>,
     deadline: Instant,
-) -> Outcome<Rehearsed> {
-    let failed = |verdict| Outcome { result: Err(verdict), warnings: Vec::new() };
+) -> PatchOutcome<DryRunApplied> {
+    let failed = |verdict| PatchOutcome { result: Err(verdict), warnings: Vec::new() };
     let reply = match send(cluster, what, Storing::No, deadline).await {
         Ok(reply) => reply,
         Err(verdict) => return failed(verdict),
@@ -179,11 +179,13 @@ pub(crate) async fn rehearse(
     let result = match after {
         Ok(after) if after["metadata"]["name"] == what.subject.name => {
             let secrets = || cluster.secrets_around(&what.manifest);
-            let (diff, diff_left_out) = match marks {
-                Marks::Count => changes::diff(before.as_ref(), &after, secrets),
-                Marks::Aside => {
-                    changes::diff(before.clone().map(without_marks).as_ref(), &without_marks(after.clone()), secrets)
-                }
+            let (diff, diff_left_out) = match ownership_diff {
+                OwnershipDiff::Count => changes::diff(before.as_ref(), &after, secrets),
+                OwnershipDiff::Aside => changes::diff(
+                    before.clone().map(without_ownership_metadata).as_ref(),
+                    &without_ownership_metadata(after.clone()),
+                    secrets,
+                ),
             };
             let change = match (&before, diff.is_empty()) {
                 (None, _) => Change::Created,
@@ -191,21 +193,22 @@ pub(crate) async fn rehearse(
                 (Some(_), true) => Change::Unchanged,
             };
             let namespace = after["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-            let of_before =
-                |key: &str| before.as_ref().and_then(|it| it["metadata"][key].as_str()).unwrap_or_default().to_owned();
-            let applied = Applied {
+            let of_before = |key: &str| {
+                before.as_ref().and_then(|object| object["metadata"][key].as_str()).unwrap_or_default().to_owned()
+            };
+            let applied = AppliedObject {
                 change,
                 namespace,
                 uid: of_before("uid"),
                 resource_version: of_before("resourceVersion"),
-                ..Applied::default()
+                ..AppliedObject::default()
             };
-            let adopts = before.as_ref().is_some_and(|it| it["metadata"]["labels"][object::DESIGN_LABEL].is_null());
-            Ok(Rehearsed { applied, diff, diff_left_out, before, after: Some(after), adopts })
+            let adopts = before.as_ref().is_some_and(|live| live["metadata"]["labels"][object::DESIGN_LABEL].is_null());
+            Ok(DryRunApplied { applied, diff, diff_left_out, before, after: Some(after), adopts })
         }
-        _ => Err(classify::unexpected_answer(&what.subject, "it is not the object")),
+        _ => Err(classify::unexpected_response(&what.subject, "it is not the object")),
     };
-    Outcome { result, warnings: masked_warnings(cluster, &reply, what) }
+    PatchOutcome { result, warnings: masked_warnings(cluster, &reply, what) }
 }
 
 /// Returns the object that a dry run was applied to. Its result has the resource version of that object. Any other state may differ
@@ -224,11 +227,11 @@ async fn basis(
         return Ok(known);
     }
     let read = match object::read::<Value>(cluster, subject, resource, "application/json", deadline).await {
-        Ok(Found::There(object)) => object,
-        Ok(Found::NotThere) => return Ok(None),
+        Ok(ReadResult::There(object)) => object,
+        Ok(ReadResult::NotThere) => return Ok(None),
         Err(verdict) => return known.map(Some).ok_or(verdict),
     };
-    let Some(revision) = version.as_str().and_then(|it| it.parse().ok()).filter(|_| !is_basis(&read)) else {
+    let Some(revision) = version.as_str().and_then(|version| version.parse().ok()).filter(|_| !is_basis(&read)) else {
         return Ok(Some(read));
     };
     let items =
@@ -247,11 +250,14 @@ async fn send(cluster: &Cluster, what: &Patch<'_>, storing: Storing, deadline: I
     let request = patch(what, storing).map_err(|error| classify::no_path(&error))?;
     let target = object::target("PATCH", subject, what.resource, what.attempt);
     let reply = cluster.send_once(request, &target, deadline).await;
-    let reply = reply.map_err(|why| classify::unanswered(subject, storing.effect(Effect::Writes), &why))?;
+    let reply =
+        reply.map_err(|why| classify::classify_no_response(subject, storing.effect(RequestEffect::Writes), &why))?;
     match reply.status {
         StatusCode::OK | StatusCode::CREATED => Ok(reply),
         status if status.is_success() => Err(classify::unproven(subject, status)),
-        _ => Err(classify::answered(subject, &reply.answer(), &cluster.secrets_around(&what.manifest))),
+        _ => {
+            Err(classify::classify_response(subject, &reply.error_response(), &cluster.secrets_around(&what.manifest)))
+        }
     }
 }
 
@@ -284,7 +290,7 @@ fn patch(what: &Patch<'_>, storing: Storing) -> Result<Request<Body>, http::Erro
         .body(Body::from(what.manifest.clone()))
 }
 
-struct Answered {
+struct ResponseSummary {
     created: bool,
     /// Time of the response by the server's clock.
     date: Option<SystemTime>,
@@ -293,7 +299,12 @@ struct Answered {
 }
 
 /// Checks that the response shows the object that was sent, and determines what changed.
-fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Answered) -> Result<Applied, Verdict> {
+fn proof(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    object: BorrowedObject<'_>,
+    response_info: &ResponseSummary,
+) -> Result<AppliedObject, Verdict> {
     let subject = &what.subject;
     let metadata = object.metadata;
     if metadata.name != subject.name
@@ -301,25 +312,26 @@ fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Ans
         || metadata.uid.is_empty()
     {
         let text = format!("it is {} {}", object.kind, metadata.name);
-        return Err(classify::unexpected_answer(subject, &cluster.render(&text.into())));
+        return Err(classify::unexpected_response(subject, &cluster.render(&text.into())));
     }
     if metadata.deletion_timestamp.is_some() {
         return Err(classify::being_deleted(subject));
     }
     let entries = &metadata.managed_fields;
     let mut unsure = false;
-    let change = if answered.created {
+    let change = if response_info.created {
         Change::Created
     } else {
         let ours = entries.iter().find(|entry| entry.is_applied_by(what.manager));
         let entry_time = ours.map(|entry| &*entry.time);
         // Writes by others in the same second or later, such as of the status, also change the resource version (case 315).
         let mut of_others = entries.iter().filter(|entry| !ours.is_some_and(|ours| std::ptr::eq(*entry, ours)));
-        unsure = what.lost_since.is_none() && entry_time.is_some_and(|ours| of_others.any(|it| *it.time >= *ours));
+        unsure =
+            what.lost_since.is_none() && entry_time.is_some_and(|ours| of_others.any(|entry| *entry.time >= *ours));
         let is_known = what.known_version == Some(&*metadata.resource_version);
         let wrote = !is_known
             && (ours.is_none()
-                || may_be_of_this_request(entry_time, answered)
+                || may_be_of_this_request(entry_time, response_info)
                     && cluster.is_since_baseline(&metadata.resource_version).unwrap_or(true));
         match wrote {
             // If a lost attempt created the object, the object is as old as our entry.
@@ -329,7 +341,7 @@ fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Ans
         }
     };
     let mut not_ours = entries.iter().filter(|entry| !(*entry.manager == *what.manager && entry.is_apply()));
-    Ok(Applied {
+    Ok(AppliedObject {
         has_other_designs: not_ours.any(|entry| is_of_a_design(&entry.manager)),
         has_other_managers: entries.iter().any(|entry| entry.is_of_object() && !is_of_a_design(&entry.manager)),
         change,
@@ -344,13 +356,14 @@ fn proof(cluster: &Cluster, what: &Patch<'_>, object: Object<'_>, answered: &Ans
 
 /// Reports whether the fields in the design had the same values before the last write. If so, somebody else made that write,
 /// such as a controller (case 315).
-async fn was_the_same(cluster: &Cluster, what: &Patch<'_>, applied: &Applied, deadline: Instant) -> bool {
+async fn was_the_same(cluster: &Cluster, what: &Patch<'_>, applied: &AppliedObject, deadline: Instant) -> bool {
     let Some(before) = whole_before(cluster, what, applied, deadline).await else { return false };
-    let [Ok(declared), Ok(after)] = [&what.manifest, &applied.body].map(|it| serde_json::from_slice::<Value>(it))
+    let [Ok(declared), Ok(after)] = [&what.manifest, &applied.body].map(|json| serde_json::from_slice::<Value>(json))
     else {
         return false;
     };
-    let [then, now] = [&before, &after].map(|it| managed_fields::applied_by(it, what.manager).map(Entry::tree));
+    let [then, now] =
+        [&before, &after].map(|object| managed_fields::applied_by(object, what.manager).map(ManagedFieldsEntry::tree));
     then.is_some() && then == now && is_same_where_declared(&declared, &before, &after)
 }
 
@@ -382,7 +395,7 @@ pub(crate) async fn before(
     cluster: &Cluster,
     subject: &Subject<'_>,
     resource: &Resource,
-    applied: &Applied,
+    applied: &AppliedObject,
     deadline: Instant,
 ) -> Option<Metadata> {
     let items = revision_before::<object::Bare>(cluster, subject, resource, applied, listing::METADATA_LIST, deadline);
@@ -394,7 +407,7 @@ async fn revision_before<T: serde::de::DeserializeOwned>(
     cluster: &Cluster,
     subject: &Subject<'_>,
     resource: &Resource,
-    applied: &Applied,
+    applied: &AppliedObject,
     accept: &'static str,
     deadline: Instant,
 ) -> Option<Vec<T>> {
@@ -408,7 +421,7 @@ async fn revision_before<T: serde::de::DeserializeOwned>(
 pub(crate) async fn whole_before(
     cluster: &Cluster,
     what: &Patch<'_>,
-    applied: &Applied,
+    applied: &AppliedObject,
     deadline: Instant,
 ) -> Option<Value> {
     let items = revision_before::<Value>(cluster, &what.subject, what.resource, applied, "application/json", deadline);
@@ -438,10 +451,10 @@ async fn at_revision<T: serde::de::DeserializeOwned>(
 
 /// Reports whether this request may have written the field manager's entry. Both times are the server's, in whole seconds, and
 /// the entry was written at some time between the request and the response.
-fn may_be_of_this_request(entry: Option<&str>, answered: &Answered) -> bool {
+fn may_be_of_this_request(entry: Option<&str>, response_info: &ResponseSummary) -> bool {
     let entry = entry.and_then(|time| humantime::parse_rfc3339(time).ok());
-    let (Some(entry), Some(date)) = (entry, answered.date) else { return true };
-    date.duration_since(entry).map_or(true, |age| age.as_secs() <= answered.took.as_secs() + 1)
+    let (Some(entry), Some(date)) = (entry, response_info.date) else { return true };
+    date.duration_since(entry).map_or(true, |age| age.as_secs() <= response_info.took.as_secs() + 1)
 }
 
 #[cfg(test)]
@@ -450,16 +463,16 @@ mod tests {
 
     use super::*;
 
-    fn answered(date: &str) -> Answered {
-        Answered { created: false, date: httpdate::parse_http_date(date).ok(), took: Duration::from_millis(5) }
+    fn response_info(date: &str) -> ResponseSummary {
+        ResponseSummary { created: false, date: httpdate::parse_http_date(date).ok(), took: Duration::from_millis(5) }
     }
 
     #[test]
     fn clearly_older_entry_is_of_an_earlier_request() {
-        let answered = answered("Sun, 29 Nov 2026 10:00:05 GMT");
-        assert!(!may_be_of_this_request(Some("2026-11-29T10:00:03Z"), &answered));
-        assert!(may_be_of_this_request(Some("2026-11-29T10:00:04Z"), &answered));
-        assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), &answered));
+        let response_info = response_info("Sun, 29 Nov 2026 10:00:05 GMT");
+        assert!(!may_be_of_this_request(Some("2026-11-29T10:00:03Z"), &response_info));
+        assert!(may_be_of_this_request(Some("2026-11-29T10:00:04Z"), &response_info));
+        assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), &response_info));
     }
 
     /// Case 315.
@@ -473,19 +486,19 @@ mod tests {
             change(&mut after);
             is_same_where_declared(&declared, &before, &after)
         };
-        assert!(same(|it| it["status"] = json!({"ready": true})));
-        assert!(same(|it| it["metadata"]["annotations"] = json!({"deployment.kubernetes.io/revision": "1"})));
-        assert!(same(|it| it["spec"]["other"] = json!(1)));
-        assert!(!same(|it| it["spec"]["replicas"] = json!(2)));
-        assert!(!same(|it| it["spec"]["list"] = json!([1, 2])));
-        assert!(!same(|it| it["metadata"]["labels"] = json!({"x": "2"})));
+        assert!(same(|object| object["status"] = json!({"ready": true})));
+        assert!(same(|object| object["metadata"]["annotations"] = json!({"deployment.kubernetes.io/revision": "1"})));
+        assert!(same(|object| object["spec"]["other"] = json!(1)));
+        assert!(!same(|object| object["spec"]["replicas"] = json!(2)));
+        assert!(!same(|object| object["spec"]["list"] = json!([1, 2])));
+        assert!(!same(|object| object["metadata"]["labels"] = json!({"x": "2"})));
         let secret = json!({"stringData": {"a": "b"}});
         assert!(!is_same_where_declared(&secret, &json!({"data": {"a": "MQ=="}}), &json!({"data": {"a": "Yg=="}})));
     }
 
     #[test]
-    fn slow_answer_widens_what_may_be_of_this_request() {
-        let slow = Answered { took: Duration::from_secs(10), ..answered("Sun, 29 Nov 2026 10:00:15 GMT") };
+    fn slow_response_widens_what_may_be_of_this_request() {
+        let slow = ResponseSummary { took: Duration::from_secs(10), ..response_info("Sun, 29 Nov 2026 10:00:15 GMT") };
         assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), &slow));
     }
 }

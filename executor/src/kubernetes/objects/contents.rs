@@ -12,21 +12,21 @@ pub use self::default_objects::Place;
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Duration, Instant, sleep_until};
 
-use self::weigh::{Holder, Item, Standing};
+use self::weigh::{ContainedObject, ContentOwnership, Holder};
 use super::{
     Cluster,
-    listing::{self, Items, Kind, Unlisted},
-    object::{self, Found},
+    listing::{self, Kind, ListError, ListResult},
+    object::{self, ReadResult},
     owners,
 };
 use crate::{
     backoff::Backoff,
     kubernetes::client::discovery::Resource,
     policy::{
-        deletion::{Content, Contents, Live},
+        deletion::{ContentClass, Contents, Live},
         responses::classify::Subject,
     },
-    wire::definition::{Definition, Spec},
+    wire::crd::{Spec, StoredCrd},
 };
 
 /// Number of objects that are named in messages; the rest is counted.
@@ -43,8 +43,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from
 
 /// Says which objects may be deleted with their Namespace or CRD.
 #[derive(Clone, Copy)]
-pub(crate) struct Own<'a> {
-    pub(crate) judge: &'a (dyn Fn(Live<'_>) -> Content + Sync),
+pub(crate) struct ContentDeletionRules<'a> {
+    pub(crate) judge: &'a (dyn Fn(Live<'_>) -> ContentClass + Sync),
     /// Whether foreign objects may. Then it does not matter if the credentials or the cluster do not let some be listed.
     pub(crate) deletes_foreign: bool,
     /// Reports whether the caller is deleting the CRD with this name, or has done so.
@@ -62,13 +62,16 @@ pub(crate) struct Foreign {
     /// Whether the owners of all these objects are gone, so that the garbage collector is about to remove them.
     orphaned: bool,
     /// The objects that count and are not foreign.
-    others: Vec<(Content, String)>,
+    others: Vec<(ContentClass, String)>,
 }
 
-impl Own<'_> {
-    fn tolerate(&self, listed: Result<Items<Item>, Unlisted>) -> Result<Items<Item>, String> {
+impl ContentDeletionRules<'_> {
+    fn tolerate(
+        &self,
+        listed: Result<ListResult<ContainedObject>, ListError>,
+    ) -> Result<ListResult<ContainedObject>, String> {
         match listed {
-            Err(Unlisted::Forbidden(_)) if self.deletes_foreign => Ok(Items { items: Vec::new(), more: false }),
+            Err(ListError::Forbidden(_)) if self.deletes_foreign => Ok(ListResult { items: Vec::new(), more: false }),
             listed => Ok(listed?),
         }
     }
@@ -82,16 +85,16 @@ impl Foreign {
         }
     }
 
-    fn note(&mut self, item: &Item) {
-        match item.standing {
-            Standing::Foreign => self.add(item.label.clone()),
-            Standing::Other(content) => self.others.push((content, item.label.clone())),
-            Standing::NoLoss | Standing::Held(_) => {}
+    fn note(&mut self, item: &ContainedObject) {
+        match item.ownership {
+            ContentOwnership::Foreign => self.add(item.label.clone()),
+            ContentOwnership::Other(content) => self.others.push((content, item.label.clone())),
+            ContentOwnership::NoLoss | ContentOwnership::Held(_) => {}
         }
     }
 
     /// Names the first objects with this meaning; `None` if there are none.
-    pub(crate) fn named(&self, content: Content) -> Option<String> {
+    pub(crate) fn named(&self, content: ContentClass) -> Option<String> {
         let all: Vec<_> =
             self.others.iter().filter(|(its, _)| *its == content).map(|(_, name)| name.as_str()).collect();
         let more = if all.len() > NAMED { format!(" and {} more", all.len() - NAMED) } else { String::new() };
@@ -107,9 +110,11 @@ impl Foreign {
              delete_foreign"
         );
         Contents {
-            kept: self.named(Content::Kept).map(|names| format!("objects that are kept: {names}")),
+            kept: self.named(ContentClass::Kept).map(|names| format!("objects that are kept: {names}")),
             foreign: (self.count > 0).then_some(foreign),
-            remaining: self.named(Content::Remaining).map(|names| format!("objects that were not removed: {names}")),
+            remaining: self
+                .named(ContentClass::Remaining)
+                .map(|names| format!("objects that were not removed: {names}")),
         }
     }
 
@@ -146,7 +151,7 @@ impl Foreign {
 pub(crate) async fn of_namespace(
     cluster: &Cluster,
     namespace: &str,
-    own: &Own<'_>,
+    own: &ContentDeletionRules<'_>,
     default_objects: &DefaultObjects,
     deadline: Instant,
 ) -> Result<Foreign, String> {
@@ -160,13 +165,13 @@ pub(crate) async fn of_namespace(
 /// # Errors
 ///
 /// Returns a message if they cannot be determined.
-pub(crate) async fn of_definitions(
+pub(crate) async fn of_crds(
     cluster: &Cluster,
     names: &[&str],
-    own: &Own<'_>,
+    own: &ContentDeletionRules<'_>,
     deadline: Instant,
 ) -> Result<Foreign, String> {
-    settled(|| look_into_definitions(cluster, names, own, deadline), deadline).await
+    settled(|| look_into_crds(cluster, names, own, deadline), deadline).await
 }
 
 /// Lists the objects again after a failure, and as long as the garbage collector is about to remove all that were found.
@@ -205,7 +210,7 @@ async fn settled<F: Future<Output = Result<Foreign, String>>>(look: impl Fn() ->
 async fn look_into_namespace(
     cluster: &Cluster,
     namespace: &str,
-    own: &Own<'_>,
+    own: &ContentDeletionRules<'_>,
     default_objects: &DefaultObjects,
     deadline: Instant,
 ) -> Result<Foreign, String> {
@@ -219,8 +224,8 @@ async fn look_into_namespace(
         let listed = listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await;
         // The kind may have gone since discovery, and its objects with it.
         let crd = format!("{}.{}", kind.resource.plural, kind.group());
-        if listed.is_err() && (own.deletes_crd)(&crd) && matches!(definition(cluster, &crd, deadline).await, Ok(None)) {
-            return Ok(Items { items: Vec::new(), more: false });
+        if listed.is_err() && (own.deletes_crd)(&crd) && matches!(fetch_crd(cluster, &crd, deadline).await, Ok(None)) {
+            return Ok(ListResult { items: Vec::new(), more: false });
         }
         own.tolerate(listed)
     });
@@ -228,21 +233,21 @@ async fn look_into_namespace(
     Ok(weigh::namespace(&kinds, lists))
 }
 
-async fn look_into_definitions(
+async fn look_into_crds(
     cluster: &Cluster,
     names: &[&str],
-    own: &Own<'_>,
+    own: &ContentDeletionRules<'_>,
     deadline: Instant,
 ) -> Result<Foreign, String> {
     let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
-    let each = stream::iter(names).map(|name| async move { of_definition(cluster, &name, own, deadline).await });
+    let each = stream::iter(names).map(|name| async move { of_crd(cluster, &name, own, deadline).await });
     let each: Vec<_> = each.buffered(AT_ONCE).try_collect().await?;
     let mut all = Foreign::default();
     each.into_iter().for_each(|foreign| all.merge(foreign));
     Ok(all)
 }
 
-impl Definition {
+impl StoredCrd {
     /// Reports whether the kind was ever served. `Established` never becomes false again, so without it there are no objects.
     fn was_ever_served(&self) -> bool {
         self.status.conditions.iter().any(|condition| condition.kind == "Established" && condition.status == "True")
@@ -261,12 +266,17 @@ impl Definition {
     }
 }
 
-async fn of_definition(cluster: &Cluster, name: &str, own: &Own<'_>, deadline: Instant) -> Result<Foreign, String> {
-    let Some(definition) = definition(cluster, name, deadline).await? else { return Ok(Foreign::default()) };
-    if !definition.was_ever_served() {
+async fn of_crd(
+    cluster: &Cluster,
+    name: &str,
+    own: &ContentDeletionRules<'_>,
+    deadline: Instant,
+) -> Result<Foreign, String> {
+    let Some(crd) = fetch_crd(cluster, name, deadline).await? else { return Ok(Foreign::default()) };
+    if !crd.was_ever_served() {
         return Ok(Foreign::default());
     }
-    let Some(kind) = definition.kind() else {
+    let Some(kind) = crd.kind() else {
         if own.deletes_foreign {
             return Ok(Foreign::default());
         }
@@ -276,26 +286,26 @@ async fn of_definition(cluster: &Cluster, name: &str, own: &Own<'_>, deadline: I
     let listed = own.tolerate(listing::list(cluster, &kind, "", deadline, judge, weigh::some_is_foreign).await)?;
     let mut foreign = Foreign { more: listed.more, ..Foreign::default() };
     let (held, free): (Vec<_>, Vec<_>) =
-        listed.items.into_iter().partition(|item| matches!(item.standing, Standing::Held(_)));
+        listed.items.into_iter().partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
     free.iter().for_each(|item| foreign.note(item));
     foreign.orphaned = foreign.count == 0 && !held.is_empty() && all_orphaned(cluster, &held, deadline).await;
     held.into_iter().for_each(|item| foreign.add(item.label));
     Ok(foreign)
 }
 
-async fn definition(cluster: &Cluster, name: &str, deadline: Instant) -> Result<Option<Definition>, String> {
+async fn fetch_crd(cluster: &Cluster, name: &str, deadline: Instant) -> Result<Option<StoredCrd>, String> {
     let subject = Subject::new(&cluster.name, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", name);
     let resource = Resource { plural: "customresourcedefinitions".into(), namespaced: false, has_status: true };
     match object::read(cluster, &subject, &resource, "application/json", deadline).await {
-        Ok(Found::There(definition)) => Ok(Some(definition)),
-        Ok(Found::NotThere) => Ok(None),
+        Ok(ReadResult::There(crd)) => Ok(Some(crd)),
+        Ok(ReadResult::NotThere) => Ok(None),
         Err(verdict) => Err(format!("definition {name} cannot be read: {}", verdict.failure().message)),
     }
 }
 
 /// Reports whether the owners of these objects are gone. Checks only the first few: one existing owner is enough to know that
 /// not all objects are about to be collected.
-async fn all_orphaned(cluster: &Cluster, held: &[Item], deadline: Instant) -> bool {
+async fn all_orphaned(cluster: &Cluster, held: &[ContainedObject], deadline: Instant) -> bool {
     for item in held.iter().take(NAMED) {
         for holder in item.holders() {
             if !is_gone(cluster, holder, &item.namespace, deadline).await {

@@ -14,28 +14,28 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     Cluster,
-    watch::{self, Event, Start},
+    watch::{self, ObjectEvent, WatchStart},
 };
-use crate::{kubernetes::client::discovery::Resource, policy::responses::classify::Subject, wire::Item};
+use crate::{kubernetes::client::discovery::Resource, policy::responses::classify::Subject, wire::IdentityItem};
 
 /// Maximum number of watches per cluster. An API server accepts a hundred concurrent requests per connection.
 const MOST: usize = 50;
 
 /// The watches of one cluster.
 #[derive(Default)]
-pub(super) struct Deletions {
+pub(super) struct DeletionWatches {
     /// By API version, plural and namespace.
-    watches: Mutex<BTreeMap<[String; 3], Watch>>,
+    watches: Mutex<BTreeMap<[String; 3], DeletionWatch>>,
 }
 
-struct Watch {
-    seen: Arc<Mutex<Seen>>,
+struct DeletionWatch {
+    seen: Arc<Mutex<ObservedDeletions>>,
     _task: AbortOnDropHandle<()>,
 }
 
 /// The deletions that a watch has shown.
 #[derive(Default)]
-struct Seen {
+struct ObservedDeletions {
     /// Resource version since which no deletion has been missed.
     since: u64,
     /// UIDs of deleted objects that nobody has waited for.
@@ -47,7 +47,7 @@ struct Seen {
 }
 
 /// A wait for the end of one object.
-pub(super) struct End {
+pub(super) struct DeletionWait {
     /// Resolves when the object is gone. The result is an error if the watch ends first.
     pub(super) ended: oneshot::Receiver<()>,
     /// Whether the object may have ended before the watch began. If so, the caller has to read it once: the watch shows
@@ -55,7 +55,7 @@ pub(super) struct End {
     pub(super) may_be_missed: bool,
 }
 
-impl Deletions {
+impl DeletionWatches {
     /// Returns a wait for the end of the object with this UID, which still existed at resource version `version`. `None` if
     /// there is no watch, so that the caller has to read the object until it is gone.
     pub(super) fn end_of(
@@ -65,45 +65,45 @@ impl Deletions {
         resource: &Resource,
         uid: &str,
         version: &str,
-    ) -> Option<End> {
+    ) -> Option<DeletionWait> {
         let version = version.parse().ok()?;
         let key = [subject.api_version, &resource.plural, subject.namespace].map(str::to_owned);
         let mut watches = lock(&self.watches);
         if watches.len() >= MOST && !watches.contains_key(&key) {
             return None;
         }
-        let watch = watches.entry(key).or_insert_with(|| Watch::open(cluster, subject, resource, version));
+        let watch = watches.entry(key).or_insert_with(|| DeletionWatch::open(cluster, subject, resource, version));
         lock(&watch.seen).end_of(uid, version)
     }
 }
 
-impl Watch {
+impl DeletionWatch {
     fn open(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource, since: u64) -> Self {
-        let seen = Arc::new(Mutex::new(Seen { since, ..Seen::default() }));
+        let seen = Arc::new(Mutex::new(ObservedDeletions { since, ..ObservedDeletions::default() }));
         let shared = seen.clone();
-        let on_event = move |event: Event<Item>| match event {
-            Event::Changed(_) => {}
-            Event::Deleted(Item { metadata }) => lock(&shared).delete(metadata.uid),
-            Event::Ended => lock(&shared).end(),
+        let on_event = move |event: ObjectEvent<IdentityItem>| match event {
+            ObjectEvent::Changed(_) => {}
+            ObjectEvent::Deleted(IdentityItem { metadata }) => lock(&shared).delete(metadata.uid),
+            ObjectEvent::Ended => lock(&shared).end(),
         };
-        Self { seen, _task: watch::spawn(cluster, subject, resource, Start::After(since.to_string()), on_event) }
+        Self { seen, _task: watch::spawn(cluster, subject, resource, WatchStart::After(since.to_string()), on_event) }
     }
 }
 
-impl Seen {
+impl ObservedDeletions {
     /// Returns a wait for an object that still existed at `version`. `None` if the watch has ended.
-    fn end_of(&mut self, uid: &str, version: u64) -> Option<End> {
+    fn end_of(&mut self, uid: &str, version: u64) -> Option<DeletionWait> {
         if self.has_ended {
             return None;
         }
         let (sender, ended) = oneshot::channel();
         if self.deleted.remove(uid) {
             sender.send(()).ok()?;
-            return Some(End { ended, may_be_missed: false });
+            return Some(DeletionWait { ended, may_be_missed: false });
         }
         self.waits.insert(uid.to_owned(), sender);
         // Answers to concurrent requests may arrive in another order than the API server carried them out.
-        Some(End { ended, may_be_missed: version < self.since })
+        Some(DeletionWait { ended, may_be_missed: version < self.since })
     }
 
     fn delete(&mut self, uid: String) {
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn wait_ends_with_its_object_whichever_comes_first() {
-        let mut seen = Seen { since: 10, ..Seen::default() };
+        let mut seen = ObservedDeletions { since: 10, ..ObservedDeletions::default() };
         let mut later = seen.end_of("later", 10).unwrap();
         let mut other = seen.end_of("other", 12).unwrap();
         seen.delete("earlier".into());
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn deletion_that_may_have_been_missed_is_marked() {
-        let mut seen = Seen { since: 10, ..Seen::default() };
+        let mut seen = ObservedDeletions { since: 10, ..ObservedDeletions::default() };
         assert!(seen.end_of("a", 9).unwrap().may_be_missed, "it may have ended before the watch began");
         let mut waits = seen.end_of("b", 10).unwrap();
         assert!(!waits.may_be_missed);

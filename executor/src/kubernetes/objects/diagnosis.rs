@@ -9,17 +9,17 @@ use tokio::time::{Duration, Instant};
 
 use super::{Cluster, object, pod_secrets};
 use crate::{
-    kubernetes::client::{Target, discovery::Resource},
+    kubernetes::client::{RequestTarget, discovery::Resource},
     policy::readiness::{
-        cause::{self, Cause},
+        cause::{self, PodProblem},
         containers::Container,
-        pods::{self, Culprit, Pods, Role},
+        pods::{self, Culprit, PodRole, WorkloadPods},
         restarts::{self, Stability, Unstable, Waited},
     },
 };
 
 /// Time limit for the reads of one diagnosis. A wait does not look at its object meanwhile.
-const PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of pods, ReplicaSets or events that are read.
 const MOST: usize = 250;
 
@@ -56,7 +56,7 @@ pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis>
             replica_sets = reads.list(["apps/v1", "ReplicaSet", "replicasets"], selector).await.unwrap_or_default();
         }
     }
-    let pods = Pods::new(workload, &found, &replica_sets);
+    let pods = WorkloadPods::new(workload, &found, &replica_sets);
     let mut diagnosis = match pods.culprit() {
         Some(culprit) => reads.diagnose(culprit, Container::to_blame(culprit.pod)).await,
         // All its pods are ready. Its controller may not have seen that yet, or may wait for `minReadySeconds` after a crash.
@@ -83,7 +83,7 @@ pub(crate) async fn of_restarts(
     }
     let reads = Reads::new(cluster, workload);
     let of_namespace = cluster.pods(reads.namespace, reads.deadline).await.ok()?;
-    let pods = Pods::new(workload, of_namespace.iter().filter_map(|pod| pod.restarted.as_ref()), &[]);
+    let pods = WorkloadPods::new(workload, of_namespace.iter().filter_map(|pod| pod.restarted.as_ref()), &[]);
     let unstable = restarts::least_stable(&pods, waited, cluster.now())?;
     Some((unstable.stability, reads.diagnose_restart(&unstable).await))
 }
@@ -103,7 +103,7 @@ pub(crate) enum Unread {
 pub(super) async fn get(
     cluster: &Cluster,
     path: &str,
-    target: &Target<'_>,
+    target: &RequestTarget<'_>,
     deadline: Instant,
 ) -> Result<Bytes, Unread> {
     let request = Request::get(path).body(Body::empty()).map_err(|_| Unread::Failed)?;
@@ -125,7 +125,7 @@ pub(super) struct Reads<'a> {
 
 impl<'a> Reads<'a> {
     fn new(cluster: &'a Cluster, workload: &'a Value) -> Self {
-        Self::until(cluster, workload, Instant::now() + PATIENCE)
+        Self::until(cluster, workload, Instant::now() + READ_TIMEOUT)
     }
 
     pub(super) fn until(cluster: &'a Cluster, workload: &'a Value, deadline: Instant) -> Self {
@@ -148,34 +148,35 @@ impl<'a> Reads<'a> {
     async fn diagnose(&self, culprit: Culprit<'_>, container: Option<Container<'_>>) -> Diagnosis {
         let Culprit { pod, role } = culprit;
         let events = self.events(pod, "").await;
-        let state = self.text_of(&Cause::of(culprit, container, &events), pod, container).await;
+        let state = self.text_of(&PodProblem::of(culprit, container, &events), pod, container).await;
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
         let cause = match role {
-            Role::Stuck => Some(format!(
+            PodRole::Stuck => Some(format!(
                 "pod {name} is on a revision that is no longer wanted, and a StatefulSet does not replace a pod that is not \
                  ready; delete the pod (kubectl delete pod -n {} {name}){}",
                 self.namespace,
                 state.map(|state| format!("; its state: {state}")).unwrap_or_default()
             )),
-            Role::Late | Role::ShuttingDown if pods::is_pod(self.workload) => state,
-            Role::Late | Role::ShuttingDown => state.map(|state| format!("pod {name}: {state}")),
+            PodRole::Late | PodRole::ShuttingDown if pods::is_pod(self.workload) => state,
+            PodRole::Late | PodRole::ShuttingDown => state.map(|state| format!("pod {name}: {state}")),
         };
-        let blamed = if role == Role::ShuttingDown { None } else { container };
+        let blamed = if role == PodRole::ShuttingDown { None } else { container };
         Diagnosis {
             cause,
             is_on_its_way: cause::is_on_its_way(culprit, &events, self.cluster.now()),
-            is_stuck: role == Role::Stuck,
+            is_stuck: role == PodRole::Stuck,
             blamed: blamed
                 .map(|container| Box::new(Blamed { pod: pod.clone(), container: container.name().to_owned() })),
         }
     }
 
     async fn diagnose_restart(&self, unstable: &Unstable<'_>) -> Diagnosis {
-        let diagnosis = self.diagnose(Culprit { pod: unstable.pod, role: Role::Late }, Some(unstable.container)).await;
+        let diagnosis =
+            self.diagnose(Culprit { pod: unstable.pod, role: PodRole::Late }, Some(unstable.container)).await;
         Diagnosis { is_on_its_way: unstable.is_on_its_way(), ..diagnosis }
     }
 
-    async fn text_of(&self, cause: &Cause, pod: &Value, container: Option<Container<'_>>) -> Option<String> {
+    async fn text_of(&self, cause: &PodProblem, pod: &Value, container: Option<Container<'_>>) -> Option<String> {
         if !cause.has_output() {
             return cause.text(None);
         }
@@ -204,7 +205,8 @@ impl<'a> Reads<'a> {
         let collection = object::collection(api_version, &resource, namespace);
         let selector = utf8_percent_encode(selector, NON_ALPHANUMERIC);
         let path = format!("{collection}?limit={MOST}&{parameter}={selector}");
-        let target = Target { method: "GET", resource: plural, api_version, kind, namespace, name: "", attempt: 1 };
+        let target =
+            RequestTarget { method: "GET", resource: plural, api_version, kind, namespace, name: "", attempt: 1 };
         let body = get(cluster, &path, &target, deadline).await?;
         let mut list: Value = serde_json::from_slice(&body).map_err(|_| Unread::Failed)?;
         list.get_mut("items").and_then(Value::as_array_mut).map(std::mem::take).ok_or(Unread::Failed)

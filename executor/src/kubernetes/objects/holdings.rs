@@ -8,12 +8,12 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    listing::{self, Ask, Kind, METADATA_LIST, Piece, Selector, Unlisted},
+    listing::{self, Ask, Kind, ListError, ListSelector, METADATA_LIST, Piece},
 };
 use crate::{kubernetes::client::discovery::Resource, wire::List};
 
 /// Objects to list.
-pub(crate) struct Wanted<'a> {
+pub(crate) struct ObjectQuery<'a> {
     /// Key and value of the label that they have.
     pub(crate) label: (&'a str, &'a str),
     pub(crate) api_version: &'a str,
@@ -26,9 +26,9 @@ pub(crate) struct Wanted<'a> {
 }
 
 /// The objects of a kind.
-pub(crate) struct Listed<T> {
+pub(crate) struct KindListing<T> {
     pub(crate) kept: Vec<T>,
-    /// Whether all namespaces were listed, and not only those in [`Wanted`].
+    /// Whether all namespaces were listed, and not only those in [`ObjectQuery`].
     pub(crate) of_all_namespaces: bool,
 }
 
@@ -40,14 +40,14 @@ pub(crate) struct Listed<T> {
 /// Fails if the list is incomplete or a page does not fit into `room`.
 pub(crate) async fn objects<T>(
     cluster: &Cluster,
-    wanted: &Wanted<'_>,
+    wanted: &ObjectQuery<'_>,
     room: &Budget,
     deadline: Instant,
     mut keep: impl FnMut(&str) -> Option<T>,
-) -> Result<Listed<T>, Unlisted> {
-    let Wanted { label, api_version, kind, resource, namespaces, metadata_only } = wanted;
+) -> Result<KindListing<T>, ListError> {
+    let ObjectQuery { label, api_version, kind, resource, namespaces, metadata_only } = wanted;
     let kind = Kind { api_version: (*api_version).into(), kind: (*kind).into(), resource: resource.clone() };
-    let selector = Selector::Label(*label);
+    let selector = ListSelector::Label(*label);
     let accept = if *metadata_only { METADATA_LIST } else { "application/json" };
     let mut list = async |namespace: &str| {
         let ask = Ask { accept, selector, whole: true };
@@ -58,7 +58,7 @@ pub(crate) async fn objects<T>(
                 return Ok(None);
             };
             let mut share = room.share(usize::MAX);
-            share.take(reply.body.len()).map_err(|why| Unlisted::Failed(why.to_string()))?;
+            share.take(reply.body.len()).map_err(|why| ListError::Failed(why.to_string()))?;
             let page: List<&RawValue> = listing::page(&kind, reply)?;
             kept.extend(page.items.iter().filter_map(|item| keep(item.get())));
             Ok(page.next())
@@ -67,13 +67,13 @@ pub(crate) async fn objects<T>(
         Ok(kept)
     };
     match list("").await {
-        Err(Unlisted::Forbidden(_)) if resource.namespaced => {
+        Err(ListError::Forbidden(_)) if resource.namespaced => {
             let mut kept = Vec::new();
             for namespace in *namespaces {
                 kept.extend(list(namespace).await?);
             }
-            Ok(Listed { kept, of_all_namespaces: false })
+            Ok(KindListing { kept, of_all_namespaces: false })
         }
-        listed => Ok(Listed { kept: listed?, of_all_namespaces: true }),
+        listed => Ok(KindListing { kept: listed?, of_all_namespaces: true }),
     }
 }

@@ -24,7 +24,7 @@ use switchyard_proto::v1;
 use tokio::time::{Duration, Instant, sleep};
 
 use self::record::{DEPLOYMENTS, HOOKS, KINDS, KINDS_COMPLETE, LAST_RUN, RUN_BEFORE};
-pub(crate) use self::record::{Inventory, Kinds, LastRun};
+pub(crate) use self::record::{KindInventory, Kinds, LastRun};
 use super::{Cluster, object};
 use crate::{
     kubernetes::client::{Deadline, Reply, discovery::Resource},
@@ -83,7 +83,7 @@ pub(crate) enum Error {
 
 /// A Lease to acquire, and its holder.
 #[derive(Clone, Debug)]
-pub(crate) struct Claim {
+pub(crate) struct LeaseClaim {
     pub(crate) namespace: String,
     pub(crate) name: String,
     /// Purpose of the Lease, for people who read it.
@@ -92,13 +92,13 @@ pub(crate) struct Claim {
     /// Time after which others may take the Lease unless it is renewed.
     pub(crate) term: Duration,
     /// Data to keep between runs. A Lease without it is deleted on release.
-    pub(crate) record: Option<Record>,
+    pub(crate) record: Option<LeaseRecord>,
     pub(crate) left_behind: LeftBehind,
 }
 
 /// Data that a Lease keeps between runs.
 #[derive(Clone, Debug)]
-pub(crate) struct Record {
+pub(crate) struct LeaseRecord {
     pub(crate) run: LastRun,
     /// Kinds that the run may create, without those that it only removes.
     pub(crate) kinds: Kinds,
@@ -112,7 +112,7 @@ pub(crate) struct Record {
 
 /// State of the run when its Lease is released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Leave {
+pub(crate) enum ReleaseReason {
     /// The run has done nothing.
     NotBegun,
     /// It is unknown whether the run has ended.
@@ -147,11 +147,11 @@ impl LeftBehind {
 /// A Lease that was acquired, as last seen by its holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(test, derive(Default))]
-pub(crate) struct Taken {
+pub(crate) struct HeldLease {
     uid: String,
     resource_version: String,
     /// Kinds that the design had in the cluster before.
-    pub(crate) inventory: Inventory,
+    pub(crate) inventory: KindInventory,
     /// The previous run, if there was one.
     pub(crate) before: Option<Box<LastRun>>,
     /// As the runs that have ended left them.
@@ -167,10 +167,10 @@ pub(crate) fn purpose_of(design: &str) -> String {
     OF_DESIGN.join(design)
 }
 
-impl Claim {
+impl LeaseClaim {
     /// Returns the claim on the design's Lease in the namespace of its objects.
     pub(crate) fn beside(&self, namespace: &str) -> Self {
-        let record = self.record.clone().map(|record| Record { is_beside: true, ..record });
+        let record = self.record.clone().map(|record| LeaseRecord { is_beside: true, ..record });
         Self { namespace: namespace.to_owned(), record, ..self.clone() }
     }
 
@@ -179,14 +179,14 @@ impl Claim {
     }
 
     /// Acquires the Lease, and creates it if it does not exist.
-    pub(crate) async fn take(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Taken, Error> {
+    pub(crate) async fn take(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<HeldLease, Error> {
         let mut seen = None;
         for attempt in 1..=TRIES {
             let reply = match self.seize(cluster, seen.as_ref(), deadline).await {
                 Ok(reply) if !reply.status.is_server_error() => reply,
                 // If the request was carried out after all, the next attempt finds its result.
-                answer if attempt == TRIES || Instant::now() + PAUSE * attempt >= deadline.at() => {
-                    return Err(refusal(&answer?));
+                response if attempt == TRIES || Instant::now() + PAUSE * attempt >= deadline.at() => {
+                    return Err(refusal(&response?));
                 }
                 _ => {
                     sleep(PAUSE * attempt).await;
@@ -242,7 +242,7 @@ impl Claim {
     async fn create(&self, cluster: &Cluster, spec: Value, deadline: &mut Deadline) -> Result<Reply, Error> {
         let mut labels = json!({ MANAGED_BY.0: MANAGED_BY.1 });
         let mut annotations = json!({ PURPOSE: self.purpose });
-        if let Some(Record { run, kinds, hooks, is_beside, deployments }) = &self.record {
+        if let Some(LeaseRecord { run, kinds, hooks, is_beside, deployments }) = &self.record {
             annotations[LAST_RUN] = run.to_string().into();
             annotations[KINDS] = kinds.to_string().into();
             for (key, text) in [(HOOKS, hooks), (DEPLOYMENTS, deployments)] {
@@ -276,10 +276,10 @@ impl Claim {
     pub(crate) async fn note_kinds(
         &self,
         cluster: &Cluster,
-        taken: &Taken,
+        taken: &HeldLease,
         deadline: &mut Deadline,
     ) -> Result<(), Error> {
-        let Some(Record { kinds, hooks, .. }) = &self.record else { return Ok(()) };
+        let Some(LeaseRecord { kinds, hooks, .. }) = &self.record else { return Ok(()) };
         let hooks = hooks.as_ref().filter(|_| *hooks != taken.inventory.hooks);
         if taken.inventory.kinds.holds(kinds) && hooks.is_none() {
             return Ok(());
@@ -294,18 +294,18 @@ impl Claim {
     pub(crate) async fn note_inventory(
         &self,
         cluster: &Cluster,
-        inventory: &Inventory,
+        inventory: &KindInventory,
         deadline: &mut Deadline,
     ) -> Result<(), Error> {
         let mut changes = vec![self.is_ours(), set(KINDS, &inventory.kinds)];
-        changes.extend(inventory.is_complete.map(|it| set(KINDS_COMPLETE, &it)));
+        changes.extend(inventory.is_complete.map(|is_complete| set(KINDS_COMPLETE, &is_complete)));
         let reply = self.patch(cluster, &changes, deadline).await?;
         if reply.status == StatusCode::OK { Ok(()) } else { Err(refusal(&reply)) }
     }
 
     /// Returns what the Lease records, without acquiring it; `None` if there is no Lease.
-    pub(crate) async fn read(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Option<Taken>, Error> {
-        Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| Taken::with_run_in(LAST_RUN, lease)))
+    pub(crate) async fn read(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Option<HeldLease>, Error> {
+        Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| HeldLease::with_run_in(LAST_RUN, lease)))
     }
 
     /// Changes the recorded deployments without acquiring the Lease. `change` reports whether there is something to write.
@@ -354,9 +354,9 @@ impl Claim {
     pub(crate) async fn renew(
         &self,
         cluster: &Cluster,
-        taken: &Taken,
+        taken: &HeldLease,
         deadline: &mut Deadline,
-    ) -> Result<Taken, Error> {
+    ) -> Result<HeldLease, Error> {
         let changes = [
             json!({"op": "test", "path": "/metadata/uid", "value": taken.uid}),
             self.is_ours(),
@@ -366,7 +366,7 @@ impl Claim {
         match reply.status {
             StatusCode::OK => {
                 let renewed = self.proof(&reply)?;
-                Ok(Taken { resource_version: renewed.resource_version, ..taken.clone() })
+                Ok(HeldLease { resource_version: renewed.resource_version, ..taken.clone() })
             }
             _ if object::is_not_found(&reply, &self.subject(cluster)) => Err(Error::Gone),
             StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {
@@ -388,8 +388,8 @@ impl Claim {
     pub(crate) async fn release(
         &self,
         cluster: &Cluster,
-        taken: Option<Taken>,
-        end: Leave,
+        taken: Option<HeldLease>,
+        end: ReleaseReason,
         deadline: &mut Deadline,
     ) -> Result<(), Error> {
         let mut known = taken;
@@ -403,10 +403,12 @@ impl Claim {
                 },
             };
             let reply = match (&self.record, end) {
-                (None, _) | (_, Leave::AllGone) => self.remove(cluster, &taken, deadline).await?,
+                (None, _) | (_, ReleaseReason::AllGone) => self.remove(cluster, &taken, deadline).await?,
                 // This run created the Lease.
-                (_, Leave::NotBegun) if taken.before.is_none() => self.remove(cluster, &taken, deadline).await?,
-                (Some(record), end) => self.patch(cluster, &self.leave(record, end), deadline).await?,
+                (_, ReleaseReason::NotBegun) if taken.before.is_none() => {
+                    self.remove(cluster, &taken, deadline).await?
+                }
+                (Some(record), end) => self.patch(cluster, &self.release_patch(record, end), deadline).await?,
             };
             match reply.status {
                 status if status.is_success() => return Ok(()),
@@ -427,23 +429,23 @@ impl Claim {
     }
 
     /// Returns the patch that releases a Lease without deleting it.
-    fn leave(&self, record: &Record, end: Leave) -> Vec<Value> {
+    fn release_patch(&self, record: &LeaseRecord, end: ReleaseReason) -> Vec<Value> {
         let mut changes = vec![self.is_ours()];
         match end {
-            Leave::NotBegun => {
+            ReleaseReason::NotBegun => {
                 changes.push(json!({"op": "move", "from": annotation(RUN_BEFORE), "path": annotation(LAST_RUN)}));
             }
-            Leave::Ended(verdict) => {
+            ReleaseReason::Ended(verdict) => {
                 changes.push(set(LAST_RUN, &record.run.ended(verdict)));
                 changes.extend(record.deployments.as_ref().map(|text| set(DEPLOYMENTS, text)));
             }
-            Leave::Unknown | Leave::AllGone => {}
+            ReleaseReason::Unknown | ReleaseReason::AllGone => {}
         }
         changes.push(json!({"op": "add", "path": "/spec/holderIdentity", "value": ""}));
         changes
     }
 
-    async fn remove(&self, cluster: &Cluster, taken: &Taken, deadline: &mut Deadline) -> Result<Reply, Error> {
+    async fn remove(&self, cluster: &Cluster, taken: &HeldLease, deadline: &mut Deadline) -> Result<Reply, Error> {
         let options = json!({
             "apiVersion": "v1",
             "kind": "DeleteOptions",
@@ -479,7 +481,7 @@ impl Claim {
         Ok(Some((lease, left)))
     }
 
-    fn proof(&self, reply: &Reply) -> Result<Taken, Error> {
+    fn proof(&self, reply: &Reply) -> Result<HeldLease, Error> {
         match serde_json::from_slice::<Lease>(&reply.body) {
             Ok(lease) if lease.spec.holder_identity == self.holder => Ok(lease.into()),
             _ => Err(Error::Failed("the answer is not the Lease that was written".into())),
@@ -563,13 +565,13 @@ fn left(lease: &Lease, date: Option<SystemTime>) -> Option<Duration> {
     term.checked_sub(age).filter(|left| !left.is_zero())
 }
 
-impl From<Lease> for Taken {
+impl From<Lease> for HeldLease {
     fn from(lease: Lease) -> Self {
         Self::with_run_in(RUN_BEFORE, lease)
     }
 }
 
-impl Taken {
+impl HeldLease {
     /// Reads a Lease whose previous run is in the annotation `key`.
     fn with_run_in(key: &str, lease: Lease) -> Self {
         let Metadata { uid, resource_version, annotations, .. } = lease.metadata;
@@ -578,14 +580,14 @@ impl Taken {
         let is_complete = annotations.get(KINDS_COMPLETE).map(|text| text == "true");
         let hooks = annotations.get(HOOKS).cloned();
         let deployments = annotations.get(DEPLOYMENTS).map(|text| deployment::parse(text)).unwrap_or_default();
-        Self { uid, resource_version, inventory: Inventory { kinds, is_complete, hooks }, before, deployments }
+        Self { uid, resource_version, inventory: KindInventory { kinds, is_complete, hooks }, before, deployments }
     }
 
     /// Returns the deployments of the design, with what the previous run has done to them unless it is the one with the id `run`.
     pub(crate) fn deployments_before(&self, design: &str, run: &str) -> Vec<Deployment> {
         let mut all = self.deployments.clone();
         self.before.iter().filter(|before| before.run != run).for_each(|before| before.add_to(&mut all, design));
-        all.retain(|it| it.design == design);
+        all.retain(|deployment| deployment.design == design);
         all
     }
 }

@@ -16,7 +16,7 @@ use tokio::{sync::oneshot, time::Instant};
 use super::{Cluster, object};
 use crate::{
     kubernetes::client::{
-        Reply, Target,
+        Reply, RequestTarget,
         discovery::{Resource, aggregated},
     },
     plan::kind,
@@ -51,7 +51,7 @@ impl Kind {
 
 /// Result of a list.
 #[derive(Debug)]
-pub(super) struct Items<T> {
+pub(super) struct ListResult<T> {
     pub(super) items: Vec<T>,
     /// Whether there are more objects, because the caller had enough.
     pub(super) more: bool,
@@ -61,14 +61,14 @@ pub(super) struct Items<T> {
 #[derive(Clone, Copy)]
 pub(super) struct Ask<'a> {
     pub(super) accept: &'static str,
-    pub(super) selector: Selector<'a>,
+    pub(super) selector: ListSelector<'a>,
     /// Whether the caller needs all pages. Each is then requested while the one before is still arriving.
     pub(super) whole: bool,
 }
 
 /// Which objects are listed.
 #[derive(Clone, Copy)]
-pub(super) enum Selector<'a> {
+pub(super) enum ListSelector<'a> {
     All,
     /// Those with this label and value.
     Label((&'a str, &'a str)),
@@ -86,16 +86,16 @@ pub(super) enum Piece<'a> {
 
 /// Reason why a list is incomplete.
 #[derive(Clone, Debug)]
-pub(crate) enum Unlisted {
+pub(crate) enum ListError {
     /// The credentials may not list the kind there.
     Forbidden(String),
     Failed(String),
 }
 
-impl From<Unlisted> for String {
-    fn from(why: Unlisted) -> Self {
+impl From<ListError> for String {
+    fn from(why: ListError) -> Self {
         match why {
-            Unlisted::Forbidden(why) | Unlisted::Failed(why) => why,
+            ListError::Forbidden(why) | ListError::Failed(why) => why,
         }
     }
 }
@@ -113,9 +113,9 @@ pub(super) async fn list<T>(
     deadline: Instant,
     mut keep: impl FnMut(Metadata) -> T,
     enough: impl Fn(&[T]) -> bool,
-) -> Result<Items<T>, Unlisted> {
-    let mut listed = Items { items: Vec::new(), more: false };
-    let ask = Ask { accept: METADATA_LIST, selector: Selector::All, whole: false };
+) -> Result<ListResult<T>, ListError> {
+    let mut listed = ListResult { items: Vec::new(), more: false };
+    let ask = Ask { accept: METADATA_LIST, selector: ListSelector::All, whole: false };
     pages(cluster, kind, namespace, ask, deadline, |piece| {
         let Piece::Page(reply) = piece else {
             listed.items.clear();
@@ -138,7 +138,7 @@ pub(crate) async fn names(
     namespace: &str,
     deadline: Instant,
 ) -> Option<HashSet<String>> {
-    let listed = list(cluster, kind, namespace, deadline, |it| it.name, |_| true).await.ok()?;
+    let listed = list(cluster, kind, namespace, deadline, |metadata| metadata.name, |_| true).await.ok()?;
     (!listed.more).then(|| listed.items.into_iter().collect())
 }
 
@@ -150,13 +150,13 @@ pub(crate) async fn each(
     namespace: &str,
     deadline: Instant,
     mut visit: impl FnMut(&serde_json::Value),
-) -> Result<(), Unlisted> {
-    let ask = Ask { accept: "application/json", selector: Selector::All, whole: true };
+) -> Result<(), ListError> {
+    let ask = Ask { accept: "application/json", selector: ListSelector::All, whole: true };
     pages(cluster, kind, namespace, ask, deadline, |piece| {
         let Piece::Page(reply) = piece else { return Ok(None) };
         let page: List<&RawValue> = page(kind, reply)?;
         for item in &page.items {
-            let unreadable = |_| Unlisted::Failed(format!("one of the {} cannot be parsed", kind.resource.plural));
+            let unreadable = |_| ListError::Failed(format!("one of the {} cannot be parsed", kind.resource.plural));
             visit(&serde_json::from_str(item.get()).map_err(unreadable)?);
         }
         Ok(page.next())
@@ -176,27 +176,27 @@ pub(super) async fn pages(
     namespace: &str,
     ask: Ask<'_>,
     deadline: Instant,
-    mut take: impl FnMut(Piece<'_>) -> Result<Option<String>, Unlisted>,
-) -> Result<(), Unlisted> {
+    mut take: impl FnMut(Piece<'_>) -> Result<Option<String>, ListError>,
+) -> Result<(), ListError> {
     let path = object::collection(&kind.api_version, &kind.resource, namespace);
-    let target = Target {
+    let target = RequestTarget {
         method: "LIST",
         resource: &kind.resource.plural,
         api_version: &kind.api_version,
         kind: &kind.kind,
         namespace,
-        ..Target::default()
+        ..RequestTarget::default()
     };
     // Returns the answer, and the continue token of the page after it as soon as the beginning has arrived.
     let request = |token: &str| {
         let (tell, next) = oneshot::channel();
         let request = Request::get(page_path(&path, ask.selector, token)).header(header::ACCEPT, ask.accept);
         let reply = async {
-            let request = request.body(Body::empty()).map_err(|error| Unlisted::Failed(error.to_string()))?;
+            let request = request.body(Body::empty()).map_err(|error| ListError::Failed(error.to_string()))?;
             // Telling fails only if nobody asks for the next page yet.
             let begun = |beginning: &[u8]| drop(next_of(beginning).map(|next| tell.send(next)));
             let reply = cluster.exchange(request, &target, deadline, begun).await;
-            reply.map_err(|why| Unlisted::Failed(format!("listing {} failed: {why}", kind.resource.plural)))
+            reply.map_err(|why| ListError::Failed(format!("listing {} failed: {why}", kind.resource.plural)))
         };
         (reply, next)
     };
@@ -229,7 +229,7 @@ pub(super) async fn pages(
             match take(Piece::Page(&reply))? {
                 None => return Ok(()),
                 Some(following) if following == token => {
-                    return Err(Unlisted::Failed(format!("the list of {} repeats a page", kind.resource.plural)));
+                    return Err(ListError::Failed(format!("the list of {} repeats a page", kind.resource.plural)));
                 }
                 Some(following) => following,
             }
@@ -248,13 +248,13 @@ fn next_of(beginning: &[u8]) -> Option<String> {
     serde_json::from_slice::<List<IgnoredAny>>(&list).ok()?.next()
 }
 
-fn page_path(path: &str, selector: Selector<'_>, token: &str) -> String {
+fn page_path(path: &str, selector: ListSelector<'_>, token: &str) -> String {
     let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
     let mut path = format!("{path}?limit={PAGE}");
     match selector {
-        Selector::All => {}
-        Selector::Label((key, value)) => path += &format!("&labelSelector={}%3D{}", encoded(key), encoded(value)),
-        Selector::Name(name) => path += &format!("&fieldSelector=metadata.name%3D{}", encoded(name)),
+        ListSelector::All => {}
+        ListSelector::Label((key, value)) => path += &format!("&labelSelector={}%3D{}", encoded(key), encoded(value)),
+        ListSelector::Name(name) => path += &format!("&fieldSelector=metadata.name%3D{}", encoded(name)),
     }
     if !token.is_empty() {
         path += &format!("&continue={}", encoded(token));
@@ -263,19 +263,19 @@ fn page_path(path: &str, selector: Selector<'_>, token: &str) -> String {
 }
 
 /// Parses a page.
-pub(super) fn page<'a, T: Deserialize<'a>>(kind: &Kind, reply: &'a Reply) -> Result<List<T>, Unlisted> {
+pub(super) fn page<'a, T: Deserialize<'a>>(kind: &Kind, reply: &'a Reply) -> Result<List<T>, ListError> {
     let plural = &kind.resource.plural;
     if reply.status != StatusCode::OK {
         let why = format!("listing {plural} of {} failed with {}", kind.api_version, reply.status);
         return Err(match reply.status {
-            StatusCode::FORBIDDEN => Unlisted::Forbidden(why),
-            _ => Unlisted::Failed(why),
+            StatusCode::FORBIDDEN => ListError::Forbidden(why),
+            _ => ListError::Failed(why),
         });
     }
     let page = serde_json::from_slice::<List<T>>(&reply.body).ok().filter(|page| page.kind.ends_with("List"));
     page.ok_or_else(|| {
         let why = format!("listing {plural} of {} did not return a list", kind.api_version);
-        Unlisted::Failed(why)
+        ListError::Failed(why)
     })
 }
 
@@ -294,14 +294,14 @@ pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind
     (found, unknown)
 }
 
-fn contents_of(group: aggregated::Group) -> Result<Vec<Kind>, String> {
+fn contents_of(group: aggregated::ApiGroupDiscovery) -> Result<Vec<Kind>, String> {
     let mut found = Vec::<Kind>::new();
     for version in group.versions() {
         let api_version = version.api_version;
         if version.is_stale {
             return Err(format!("the server of {api_version} does not answer"));
         }
-        for aggregated::Kind { kind, resource, can_be_listed, can_be_deleted } in version.kinds {
+        for aggregated::DiscoveredKind { kind, resource, can_be_listed, can_be_deleted } in version.kinds {
             let is_known = found.iter().any(|known| known.resource.plural == resource.plural);
             if can_be_listed && can_be_deleted && !is_known {
                 found.push(Kind { api_version: api_version.clone(), kind, resource });
@@ -318,8 +318,8 @@ pub(crate) async fn labelled(
     namespace: &str,
     label: (&str, &str),
     deadline: Instant,
-) -> Result<Vec<crate::wire::Metadata>, Unlisted> {
-    let ask = Ask { accept: METADATA_LIST, selector: Selector::Label(label), whole: true };
+) -> Result<Vec<crate::wire::Metadata>, ListError> {
+    let ask = Ask { accept: METADATA_LIST, selector: ListSelector::Label(label), whole: true };
     let mut found = Vec::new();
     let take = |piece: Piece<'_>| {
         let Piece::Page(reply) = piece else { return Ok(None) };
@@ -340,7 +340,7 @@ mod tests {
 
     use super::*;
 
-    fn group(versions: &Value) -> aggregated::Group {
+    fn group(versions: &Value) -> aggregated::ApiGroupDiscovery {
         serde_json::from_value(json!({"metadata": {"name": "a.example"}, "versions": versions})).unwrap()
     }
 

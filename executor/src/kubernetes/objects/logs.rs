@@ -15,9 +15,9 @@ use crate::{
     policy::{
         readiness::{
             containers::Container,
-            log::{self, Tail},
+            log::{self, LogTail},
         },
-        responses::{classify::Subject, failure::Cause},
+        responses::{classify::Subject, failure::FailureCause},
     },
 };
 
@@ -29,16 +29,16 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the last lines of a container's log, without `secrets` and the values of the Secrets that its pod uses, or why they are
 /// withheld. `None` if there are none, or they may not be read.
-pub(crate) async fn end(cluster: &Cluster, blamed: &Blamed, secrets: impl FnOnce() -> Secrets) -> Option<Cause> {
+pub(crate) async fn end(cluster: &Cluster, blamed: &Blamed, secrets: impl FnOnce() -> Secrets) -> Option<FailureCause> {
     let deadline = Instant::now() + TIMEOUT;
     let pod = &blamed.pod;
     let container =
         Container::all(pod).find(|container| container.name() == blamed.container && container.has_run())?;
     let is_previous = container.has_failed_before();
     let tail_of = |is_previous| last_lines(cluster, pod, container.name(), is_previous, deadline);
-    let is_of_next_run = |tail: &Tail| !is_previous && tail.began.is_some_and(|began| container.had_ended_at(began));
+    let is_of_next_run = |tail: &LogTail| !is_previous && tail.began.is_some_and(|began| container.had_ended_at(began));
     // The container may have restarted, or have ended again, since its status was read.
-    let Tail { text, .. } = match tail_of(is_previous).await {
+    let LogTail { text, .. } = match tail_of(is_previous).await {
         None => tail_of(!is_previous).await?,
         Some(tail) if is_of_next_run(&tail) => tail_of(true).await.unwrap_or(tail),
         Some(tail) => tail,
@@ -47,9 +47,9 @@ pub(crate) async fn end(cluster: &Cluster, blamed: &Blamed, secrets: impl FnOnce
     Some(match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
         Ok(of_pod) => {
             let message = log::end(&log::lines(&text, &of_pod.and(secrets())), MOST_SHOWN);
-            Cause { field, reason: "ContainerLog".into(), message }
+            FailureCause { field, reason: "ContainerLog".into(), message }
         }
-        Err(why) => Cause { field, reason: "ContainerLogWithheld".into(), message: why },
+        Err(why) => FailureCause { field, reason: "ContainerLogWithheld".into(), message: why },
     })
 }
 
@@ -60,14 +60,14 @@ async fn last_lines(
     container: &str,
     is_previous: bool,
     deadline: Instant,
-) -> Option<Tail> {
+) -> Option<LogTail> {
     let mut lines = LINES;
     loop {
         let query = format!("timestamps=true&tailLines={lines}&limitBytes={MOST_READ}&previous={is_previous}");
         let text = read(cluster, pod, container, &query, deadline).await.ok()?;
         // The limit cuts off the end, which is what tells most.
         if text.len() < MOST_READ || lines == 1 {
-            return Tail::of(&text);
+            return LogTail::of(&text);
         }
         lines /= 2;
     }

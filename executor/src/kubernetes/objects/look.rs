@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    object::{self, Found},
+    object::{self, ReadResult},
 };
 use crate::{
     kubernetes::client::discovery::{self, Absence, Resource},
@@ -16,13 +16,13 @@ use crate::{
 };
 
 /// Location of an object, which need not exist.
-pub(crate) struct Place<'a> {
+pub(crate) struct ObjectLocation<'a> {
     /// The object. Its namespace is empty if the kind is cluster-scoped.
     pub(crate) subject: Subject<'a>,
     pub(crate) resource: Resource,
 }
 
-impl<'a> Place<'a> {
+impl<'a> ObjectLocation<'a> {
     /// Returns the location of an object in this version of its group.
     pub(crate) fn new(subject: &Subject<'a>, api_version: &'a str, resource: Resource) -> Self {
         let namespace = if resource.namespaced { subject.namespace } else { "" };
@@ -41,14 +41,18 @@ pub(crate) enum Unseen {
 
 impl Cluster {
     /// Finds the location of an object.
-    pub(crate) async fn locate<'a>(&self, subject: &Subject<'a>, deadline: Instant) -> Result<Place<'a>, Unseen> {
+    pub(crate) async fn locate<'a>(
+        &self,
+        subject: &Subject<'a>,
+        deadline: Instant,
+    ) -> Result<ObjectLocation<'a>, Unseen> {
         let found = self.find(subject.api_version, subject.kind, Instant::now(), deadline).await;
         let resource = found.map_err(|error| match error {
             discovery::Error::Unknown { .. } => Unseen::NotServed,
             discovery::Error::NoVersion => Unseen::Unreadable(classify::no_version(subject)),
             discovery::Error::Failed(why) => Unseen::Unreadable(classify::discovery_failed(subject, &why)),
         })?;
-        Ok(Place::new(subject, subject.api_version, resource))
+        Ok(ObjectLocation::new(subject, subject.api_version, resource))
     }
 
     /// Reads an object as `T`, in the format that `accept` requests.
@@ -57,12 +61,12 @@ impl Cluster {
         subject: &Subject<'_>,
         accept: &'static str,
         deadline: Instant,
-    ) -> Result<Found<T>, Unseen> {
+    ) -> Result<ReadResult<T>, Unseen> {
         let place = self.locate(subject, deadline).await?;
         match object::read(self, &place.subject, &place.resource, accept, deadline).await {
             // The cached discovery may be older than the deletion of the definition. It has been dropped, so this reads it again.
             Err(Verdict::Again { failure, .. }) if failure.reason == Reason::KindUnknown => {
-                let Place { subject, resource } = self.locate(subject, deadline).await?;
+                let ObjectLocation { subject, resource } = self.locate(subject, deadline).await?;
                 object::read(self, &subject, &resource, accept, deadline).await.map_err(Unseen::Unreadable)
             }
             read => read.map_err(Unseen::Unreadable),
@@ -76,7 +80,7 @@ impl Cluster {
         subject: &Subject<'_>,
         accept: &'static str,
         deadline: Instant,
-    ) -> Result<Option<Found<T>>, Verdict> {
+    ) -> Result<Option<ReadResult<T>>, Verdict> {
         match self.look(subject, accept, deadline).await {
             Ok(found) => return Ok(Some(found)),
             Err(Unseen::Unreadable(verdict)) => return Err(verdict),
@@ -85,7 +89,7 @@ impl Cluster {
         match self.absence(subject.api_version, subject.kind, deadline).await {
             Ok(Absence::Proven) => Ok(None),
             Ok(Absence::Elsewhere(api_version, resource)) => {
-                let Place { subject, resource } = Place::new(subject, &api_version, resource);
+                let ObjectLocation { subject, resource } = ObjectLocation::new(subject, &api_version, resource);
                 object::read(self, &subject, &resource, accept, deadline).await.map(Some)
             }
             Err(why) => Err(classify::discovery_failed(subject, &why)),

@@ -9,8 +9,8 @@ use tokio::time::{Duration, Instant};
 
 use super::{
     Change, Cluster,
-    apply::{Applied, Patch},
-    object::{self, Found},
+    apply::{AppliedObject, Patch},
+    object::{self, ReadResult},
 };
 use crate::{
     kubernetes::client::{Reply, discovery::Resource},
@@ -19,13 +19,13 @@ use crate::{
 };
 
 /// Timeout for the read. It does not depend on the step's deadline, which may be close after the refusal.
-const PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Result of the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LookBack {
     /// The write was carried out.
-    Done(Applied),
+    Done(AppliedObject),
     /// The write was not carried out.
     NotDone,
     /// It cannot be determined.
@@ -54,12 +54,12 @@ pub(crate) async fn applied(cluster: &Cluster, what: &Patch<'_>) -> LookBack {
         LookBack::NotDone
     } else if age < elapsed || (since_the_run_began == Some(true) && is_newest) {
         let is_new = metadata.creation_timestamp == ours.time;
-        LookBack::Done(Applied {
+        LookBack::Done(AppliedObject {
             change: if is_new { Change::Created } else { Change::Configured },
             namespace: metadata.namespace,
             uid: metadata.uid,
             resource_version: metadata.resource_version,
-            ..Applied::default()
+            ..AppliedObject::default()
         })
     } else {
         LookBack::Unknown
@@ -110,7 +110,7 @@ async fn get(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> O
     let request = Request::get(object::path(subject, resource)).header(header::ACCEPT, object::METADATA_ONLY);
     let request = request.body(Body::empty()).ok()?;
     let target = object::target("GET", subject, resource, 1);
-    cluster.send(request, &target, Instant::now() + PATIENCE).await.ok()
+    cluster.send(request, &target, Instant::now() + READ_TIMEOUT).await.ok()
 }
 
 /// Returns the metadata in a response, and the time of the response.
@@ -125,10 +125,12 @@ fn entry_of<'a>(metadata: &'a Metadata, manager: &str) -> Option<&'a ManagedFiel
 
 /// Checks whether a deletion was carried out.
 pub(crate) async fn removed(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> LookBack {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + READ_TIMEOUT;
     match object::read::<object::Bare>(cluster, subject, resource, object::METADATA_ONLY, deadline).await {
-        Ok(Found::NotThere) => LookBack::Done(Applied { change: Change::Removed, ..Applied::default() }),
-        Ok(Found::There(object::Bare { metadata })) if metadata.deletion_timestamp.is_none() => LookBack::NotDone,
-        Ok(Found::There(_)) | Err(_) => LookBack::Unknown,
+        Ok(ReadResult::NotThere) => {
+            LookBack::Done(AppliedObject { change: Change::Removed, ..AppliedObject::default() })
+        }
+        Ok(ReadResult::There(object::Bare { metadata })) if metadata.deletion_timestamp.is_none() => LookBack::NotDone,
+        Ok(ReadResult::There(_)) | Err(_) => LookBack::Unknown,
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{
     Cluster,
     apply::{self, Patch},
-    object::{self, DESIGN_LABEL, Found},
+    object::{self, DESIGN_LABEL, ReadResult},
 };
 use crate::{
     kubernetes::client::{Reply, discovery::Resource},
@@ -19,11 +19,11 @@ use crate::{
         deletion::Exit,
         managed_fields,
         ownership::{
-            self, COMPONENT_ID, Instance, MARKS, Owner, managers,
-            tracking::{User, user_key},
+            self, COMPONENT_ID, Instance, OWNERSHIP_ANNOTATIONS, Owner, managers,
+            tracking::{SharingDesign, user_key},
         },
         proof::{APPLIED, DEPENDS_ON, TRACKING},
-        responses::classify::{self, Effect, Subject, Verdict},
+        responses::classify::{self, RequestEffect, Subject, Verdict},
     },
     wire::Metadata,
 };
@@ -32,7 +32,7 @@ use crate::{
 const TRIES: u32 = 10;
 
 /// An object whose records are changed.
-pub(crate) struct Records<'a> {
+pub(crate) struct MetadataPatcher<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) subject: &'a Subject<'a>,
     pub(crate) resource: &'a Resource,
@@ -40,19 +40,20 @@ pub(crate) struct Records<'a> {
     pub(crate) deadline: Instant,
 }
 
-impl Records<'_> {
+impl MetadataPatcher<'_> {
     /// Reads the object; `None` if it does not exist.
     pub(crate) async fn read(&self) -> Result<Option<Value>, Verdict> {
         Ok(match object::read(self.cluster, self.subject, self.resource, "application/json", self.deadline).await? {
-            Found::There(object) => Some(object),
-            Found::NotThere => None,
+            ReadResult::There(object) => Some(object),
+            ReadResult::NotThere => None,
         })
     }
 
     /// Sets or removes the record that the instance uses the object, as it was read.
-    pub(crate) async fn set_user(&self, read: &Metadata, user: Option<&User>) -> Result<(), Verdict> {
+    pub(crate) async fn set_user(&self, read: &Metadata, user: Option<&SharingDesign>) -> Result<(), Verdict> {
         let key = user_key(&self.instance.id);
-        let changes = json!({"labels": {&key: user.map(|_| "true")}, "annotations": {&key: user.map(User::text)}});
+        let changes =
+            json!({"labels": {&key: user.map(|_| "true")}, "annotations": {&key: user.map(SharingDesign::text)}});
         self.change(&self.instance.manager, read, changes).await.map(drop)
     }
 
@@ -63,7 +64,7 @@ impl Records<'_> {
             Exit::RemoveFields => return self.remove_fields(read).await,
             Exit::Disown => return self.disown(read).await,
             Exit::Owner(tracking) => (self.instance.manager.clone(), json!({"annotations": {TRACKING: tracking}})),
-            Exit::PassTo(User { tracking, component, depends_on }) => {
+            Exit::PassTo(SharingDesign { tracking, component, depends_on }) => {
                 let key = user_key(&tracking.id);
                 let depends_on = Some(depends_on).filter(|ids| !ids.is_empty());
                 let annotations = json!({&key: null, APPLIED: null, TRACKING: tracking, COMPONENT_ID: component, DEPENDS_ON: depends_on});
@@ -102,7 +103,7 @@ impl Records<'_> {
         let rest = Metadata::of(&serde_json::from_slice(&body).unwrap_or_default());
         // What an adapter or a merge patch wrote is no part of the apply.
         if instance.owner_of_planned(&rest) == Owner::Ours {
-            let annotations: Value = MARKS.into_iter().map(|key| (key, Value::Null)).collect();
+            let annotations: Value = OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();
             self.change(manager, &rest, json!({"labels": {DESIGN_LABEL: null}, "annotations": annotations})).await?;
         } else if rest.annotations.contains_key(&user_key(&instance.id)) {
             self.set_user(&rest, None).await?;
@@ -113,7 +114,7 @@ impl Records<'_> {
     /// Removes the design's marks and its field manager. As long as that owned a field, other tools would conflict with it,
     /// and could not remove the field.
     async fn disown(&self, read: &Metadata) -> Result<(), Verdict> {
-        let annotations: Value = MARKS.into_iter().map(|key| (key, Value::Null)).collect();
+        let annotations: Value = OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();
         for _ in 0..TRIES {
             let Some(object) = self.read().await? else { return Ok(()) };
             let now = Metadata::of(&object);
@@ -171,7 +172,7 @@ impl Records<'_> {
         cluster
             .send(request, &target, deadline)
             .await
-            .map_err(|why| classify::unanswered(subject, Effect::Writes, &why))
+            .map_err(|why| classify::classify_no_response(subject, RequestEffect::Writes, &why))
     }
 
     /// Returns the patched object; `None` if it has changed or is gone.
@@ -181,14 +182,18 @@ impl Records<'_> {
         match reply.status {
             StatusCode::OK => match serde_json::from_slice::<Value>(&reply.body) {
                 Ok(object) if object["metadata"]["name"] == subject.name => Ok(Some(object)),
-                _ => Err(classify::unexpected_answer(subject, "it is not the object")),
+                _ => Err(classify::unexpected_response(subject, "it is not the object")),
             },
             StatusCode::CONFLICT => Ok(None),
             _ if object::is_not_found(&reply, subject) => Ok(None),
             _ => {
                 // A webhook may quote the object's values.
                 let live = self.read().await.ok().flatten().unwrap_or_default().to_string();
-                Err(classify::answered(subject, &reply.answer(), &cluster.secrets_around(live.as_bytes())))
+                Err(classify::classify_response(
+                    subject,
+                    &reply.error_response(),
+                    &cluster.secrets_around(live.as_bytes()),
+                ))
             }
         }
     }

@@ -9,30 +9,32 @@ use tokio::sync::OnceCell;
 
 use super::{
     Cluster,
-    lease::{self, Claim},
+    lease::{self, LeaseClaim},
 };
 use crate::policy::{deployment::describe, responses::failure::capped};
 
 /// The names that a run has read.
 #[derive(Default)]
-pub(crate) struct Names {
+pub(crate) struct DesignNameCache {
     /// A claim in the lock namespace; unset if the executor keeps no Leases.
-    pub(crate) claim: OnceLock<Claim>,
+    pub(crate) claim: OnceLock<LeaseClaim>,
     by_design: Mutex<HashMap<String, Arc<OnceCell<String>>>>,
 }
 
 impl Cluster {
     /// Names the deployment of a design that has an object in `namespace`, or only the design if no Lease tells.
     pub(crate) async fn describe(&self, design: &str, namespace: &str) -> String {
-        let Names { claim, by_design } = &self.names;
+        let DesignNameCache { claim, by_design } = &self.names;
         let once =
             by_design.lock().expect("nothing panics while it holds the lock").entry(design.into()).or_default().clone();
         let read = async || {
-            let claim = Claim { name: lease::name_of(design), ..claim.get()?.clone() };
-            for claim in [claim.clone(), claim.beside(namespace)].iter().filter(|it| !it.namespace.is_empty()) {
+            let claim = LeaseClaim { name: lease::name_of(design), ..claim.get()?.clone() };
+            for claim in [claim.clone(), claim.beside(namespace)].iter().filter(|claim| !claim.namespace.is_empty()) {
                 let Ok(Some(lease)) = claim.read(self, &mut lease::deadline()).await else { continue };
-                if let Some(it) = lease.deployments_before(design, "").pop().filter(|it| !it.name.is_empty()) {
-                    return Some(capped(&describe(&it.name, &it.instance, design)));
+                if let Some(deployment) =
+                    lease.deployments_before(design, "").pop().filter(|deployment| !deployment.name.is_empty())
+                {
+                    return Some(capped(&describe(&deployment.name, &deployment.instance, design)));
                 }
             }
             None

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    object::{self, Found},
+    object::{self, ReadResult},
     rights,
 };
 use crate::{kubernetes::client::discovery::Resource, policy::responses::classify::Subject};
@@ -17,8 +17,8 @@ pub(crate) async fn is_to_be_created(cluster: &Cluster, name: &str, deadline: In
     let subject = Subject::new(&cluster.name, "v1", "Namespace", "", name);
     let resource = Resource { plural: "namespaces".into(), namespaced: false, has_status: false };
     match object::read::<IgnoredAny>(cluster, &subject, &resource, object::METADATA_ONLY, deadline).await {
-        Ok(Found::There(_)) => false,
-        Ok(Found::NotThere) => true,
+        Ok(ReadResult::There(_)) => false,
+        Ok(ReadResult::NotThere) => true,
         Err(_) => may_create(cluster, deadline).await.unwrap_or(true),
     }
 }

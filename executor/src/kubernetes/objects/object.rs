@@ -8,11 +8,11 @@ use tokio::time::Instant;
 use super::Cluster;
 use crate::{
     kubernetes::client::{
-        Reply, Target,
+        Reply, RequestTarget,
         discovery::{self, Resource},
     },
     policy::responses::classify::{self, Subject, Verdict},
-    wire::Status,
+    wire::ApiStatus,
 };
 
 pub(crate) use crate::wire::Bare;
@@ -51,7 +51,7 @@ pub(crate) fn collection(api_version: &str, resource: &Resource, namespace: &str
 pub(crate) use crate::policy::proof::DESIGN_LABEL;
 
 /// Result of a read.
-pub(crate) enum Found<T> {
+pub(crate) enum ReadResult<T> {
     /// The object exists.
     There(T),
     /// The API server itself has answered that the object does not exist. Nothing else counts as proof (case 74).
@@ -64,7 +64,7 @@ pub(crate) fn is_not_found(reply: &Reply, subject: &Subject<'_>) -> bool {
     if reply.status != StatusCode::NOT_FOUND {
         return false;
     }
-    Status::not_found(&reply.body).is_some_and(|details| {
+    ApiStatus::not_found(&reply.body).is_some_and(|details| {
         details.name == subject.name && (details.kind != "namespaces" || subject.kind == "Namespace")
     })
 }
@@ -76,20 +76,20 @@ pub(crate) async fn read<T: serde::de::DeserializeOwned>(
     resource: &Resource,
     accept: &'static str,
     deadline: Instant,
-) -> Result<Found<T>, Verdict> {
+) -> Result<ReadResult<T>, Verdict> {
     let request = Request::get(path(subject, resource)).header(header::ACCEPT, accept).body(Body::empty());
     let request = request.map_err(|error| classify::no_path(&error))?;
     let target = target("GET", subject, resource, 1);
     let reply = cluster.send(request, &target, deadline).await.map_err(|why| classify::unread(subject, &why))?;
     if is_not_found(&reply, subject) {
-        return Ok(Found::NotThere);
+        return Ok(ReadResult::NotThere);
     }
     if reply.status != StatusCode::OK {
-        return Err(classify::answered(subject, &reply.answer(), &cluster.secrets_around(b"")));
+        return Err(classify::classify_response(subject, &reply.error_response(), &cluster.secrets_around(b"")));
     }
     serde_json::from_slice(&reply.body)
-        .map(Found::There)
-        .map_err(|_| classify::unexpected_answer(subject, "it is not an object"))
+        .map(ReadResult::There)
+        .map_err(|_| classify::unexpected_response(subject, "it is not an object"))
 }
 
 /// Returns the subject of a request about the object, for its span.
@@ -98,8 +98,8 @@ pub(crate) fn target<'a>(
     subject: &Subject<'a>,
     resource: &'a Resource,
     attempt: u32,
-) -> Target<'a> {
-    Target {
+) -> RequestTarget<'a> {
+    RequestTarget {
         method,
         resource: &resource.plural,
         api_version: subject.api_version,

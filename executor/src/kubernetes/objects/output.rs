@@ -19,7 +19,7 @@ use crate::{
     policy::readiness::{
         containers::Container,
         log,
-        output::{MOST_OF_OBJECT, Position},
+        output::{LogPosition, MOST_OF_OBJECT},
     },
 };
 
@@ -27,22 +27,22 @@ use crate::{
 const MOST_READ: usize = 2 * MOST_OF_OBJECT;
 
 /// Reads the output of one Job or Pod.
-pub(crate) struct Reader<'a> {
+pub(crate) struct OutputReader<'a> {
     cluster: &'a Cluster,
     workload: &'a Value,
     /// By the uid of the pod and the name of the container.
-    logs: HashMap<(String, String), Log>,
+    logs: HashMap<(String, String), LogCursor>,
 }
 
 #[derive(Default)]
-struct Log {
-    position: Position,
+struct LogCursor {
+    position: LogPosition,
     restarts: u64,
-    state: State,
+    state: ContainerLogState,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum State {
+enum ContainerLogState {
     #[default]
     Open,
     /// The container has ended, and has nothing more unless it is restarted.
@@ -53,12 +53,12 @@ enum State {
 
 /// Whether another read will follow, which can make up for a request that fails.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum ReadRound {
     Further,
     Last,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> OutputReader<'a> {
     pub(crate) fn new(cluster: &'a Cluster, workload: &'a Value) -> Self {
         Self { cluster, workload, logs: HashMap::new() }
     }
@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
     /// Fails if the pods cannot be listed.
     pub(crate) async fn read(
         &mut self,
-        turn: Turn,
+        turn: ReadRound,
         deadline: Instant,
         secrets: &(dyn Fn() -> Secrets + Sync),
         mut show: impl FnMut(ContainerOutput),
@@ -93,18 +93,18 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl Log {
+impl LogCursor {
     /// Returns new lines, a note on why there will be no more, or both. Cancel-safe: the position moves only at the end.
     async fn next(
         &mut self,
         cluster: &Cluster,
         (pod, container): (&Value, Container<'_>),
-        turn: Turn,
+        turn: ReadRound,
         deadline: Instant,
         secrets: &(dyn Fn() -> Secrets + Sync),
     ) -> Option<ContainerOutput> {
         let has_restarted = container.restarts() > self.restarts;
-        if self.state == State::Closed || (self.state == State::Read && !has_restarted) {
+        if self.state == ContainerLogState::Closed || (self.state == ContainerLogState::Read && !has_restarted) {
             return None;
         }
         let mut position = self.position;
@@ -121,7 +121,9 @@ impl Log {
                 }
                 Err(Unread::Forbidden) => return Some(self.close("the credentials may not read pods/log")),
                 Err(Unread::Failed) if is_previous => {}
-                Err(Unread::Failed) => return (turn == Turn::Last).then(|| self.close("its log could not be read")),
+                Err(Unread::Failed) => {
+                    return (turn == ReadRound::Last).then(|| self.close("its log could not be read"));
+                }
             }
         }
         let mut output = ContainerOutput::default();
@@ -136,7 +138,7 @@ impl Log {
         }
         self.position = position;
         self.restarts = container.restarts();
-        self.state = if container.is_running() { State::Open } else { State::Read };
+        self.state = if container.is_running() { ContainerLogState::Open } else { ContainerLogState::Read };
         if is_cut {
             output.not_shown = self.close("it is too long").not_shown;
         }
@@ -144,7 +146,7 @@ impl Log {
     }
 
     fn close(&mut self, why: &str) -> ContainerOutput {
-        self.state = State::Closed;
+        self.state = ContainerLogState::Closed;
         ContainerOutput { not_shown: why.to_owned(), ..ContainerOutput::default() }
     }
 }

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    listing::{self, Kind, Unlisted},
-    object::{self, Bare, Found, METADATA_ONLY},
+    listing::{self, Kind, ListError},
+    object::{self, Bare, METADATA_ONLY, ReadResult},
 };
 use crate::{
     kubernetes::client::discovery::{self, Resource},
@@ -22,17 +22,17 @@ use crate::{
 const MOST: usize = 32;
 
 /// Judges an owner. It breaks with `None` if neither this owner nor its own owners are what is searched for.
-pub(crate) type Judge<'a, T> = &'a (dyn Fn(Live<'_>) -> ControlFlow<Option<T>> + Sync);
+pub(crate) type OwnerVisitor<'a, T> = &'a (dyn Fn(Live<'_>) -> ControlFlow<Option<T>> + Sync);
 
 /// Reads owners on one cluster, each once.
-pub(crate) struct Owners<'a> {
+pub(crate) struct OwnerReader<'a> {
     cluster: &'a Cluster,
     deadline: Instant,
     /// By uid; `None` for one that is gone.
     read: HashMap<String, Result<Option<Metadata>, String>>,
 }
 
-impl<'a> Owners<'a> {
+impl<'a> OwnerReader<'a> {
     pub(crate) fn new(cluster: &'a Cluster, deadline: Instant) -> Self {
         Self { cluster, deadline, read: HashMap::new() }
     }
@@ -43,7 +43,7 @@ impl<'a> Owners<'a> {
     /// # Errors
     ///
     /// Returns a message if an owner cannot be read.
-    pub(crate) async fn find<T>(&mut self, object: &Metadata, judge: Judge<'_, T>) -> Result<Option<T>, String> {
+    pub(crate) async fn find<T>(&mut self, object: &Metadata, judge: OwnerVisitor<'_, T>) -> Result<Option<T>, String> {
         let mut pending = object.owner_references.clone();
         let mut seen = HashSet::new();
         while let Some(owner) = pending.pop() {
@@ -87,7 +87,7 @@ pub(super) async fn read(
     let subject =
         Subject::new(&cluster.name, api_version, kind, if resource.namespaced { namespace } else { "" }, name);
     match object::read::<Bare>(cluster, &subject, &resource, METADATA_ONLY, deadline).await {
-        Ok(Found::There(Bare { metadata })) if metadata.uid == *uid => Ok(Some(metadata)),
+        Ok(ReadResult::There(Bare { metadata })) if metadata.uid == *uid => Ok(Some(metadata)),
         Ok(_) => Ok(None),
         Err(verdict) => Err(verdict.failure().message.clone()),
     }
@@ -115,7 +115,7 @@ pub(crate) async fn claims_of(
     cluster: &Cluster,
     object: &Metadata,
     deadline: Instant,
-) -> Result<Vec<String>, Unlisted> {
+) -> Result<Vec<String>, ListError> {
     let resource = Resource { plural: "persistentvolumeclaims".into(), namespaced: true, has_status: true };
     let kind = Kind { api_version: "v1".into(), kind: "PersistentVolumeClaim".into(), resource };
     let claims = listing::list(cluster, &kind, &object.namespace, deadline, |claim| claim, |_| false).await?;
@@ -123,7 +123,7 @@ pub(crate) async fn claims_of(
         false if owner.kind != "Pod" => ControlFlow::Continue(()),
         is_it => ControlFlow::Break(is_it.then_some(())),
     };
-    let mut owners = Owners::new(cluster, deadline);
+    let mut owners = OwnerReader::new(cluster, deadline);
     let mut owned = Vec::new();
     let mut unread = None;
     for claim in claims.items {
@@ -132,5 +132,5 @@ pub(crate) async fn claims_of(
             Err(why) => unread = Some(why),
         }
     }
-    unread.filter(|_| owned.is_empty()).map_or(Ok(owned), |why| Err(Unlisted::Forbidden(why)))
+    unread.filter(|_| owned.is_empty()).map_or(Ok(owned), |why| Err(ListError::Forbidden(why)))
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    object::{self, Found},
+    object::{self, ReadResult},
 };
 use crate::{
     kubernetes::client::discovery::Resource,
@@ -39,9 +39,9 @@ pub(super) async fn of(
         let subject = Subject::new(&cluster.name, "v1", "Secret", namespace, name);
         let unmaskable = |why: &str| Err(format!("it may hold a value of the Secret {name}, which {why}"));
         let present = match object::read::<Value>(cluster, &subject, &resource, "application/json", deadline).await {
-            Ok(Found::There(secret)) => secret,
-            Ok(Found::NotThere) if reference.is_optional => continue,
-            Ok(Found::NotThere) => return unmaskable("no longer exists"),
+            Ok(ReadResult::There(secret)) => secret,
+            Ok(ReadResult::NotThere) if reference.is_optional => continue,
+            Ok(ReadResult::NotThere) => return unmaskable("no longer exists"),
             Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
                 return unmaskable("the credentials may not read");
             }

@@ -10,7 +10,7 @@ use tokio::{
 
 use super::{
     Cluster,
-    listing::{self, Kind, Unlisted},
+    listing::{self, Kind, ListError},
 };
 use crate::{
     kubernetes::client::discovery::Resource,
@@ -26,7 +26,7 @@ use crate::{
 pub(crate) const FRESH: Duration = Duration::from_millis(500);
 
 /// A pod that runs, is about to, is shutting down, or was evicted.
-pub(crate) struct Pod {
+pub(crate) struct ListedPod {
     pub(crate) metadata: Metadata,
     pub(crate) uses: Vec<Name>,
     /// Restarts of its containers; 0 for a Job's, for which they are retries.
@@ -37,28 +37,28 @@ pub(crate) struct Pod {
     pub(crate) health: Option<PodHealth>,
 }
 
-type Listed = Result<Arc<Vec<Pod>>, Unlisted>;
+type PodListResult = Result<Arc<Vec<ListedPod>>, ListError>;
 
 /// The last list of each namespace, with the time of its end.
 #[derive(Default)]
-pub(super) struct Pods(Mutex<HashMap<String, (Instant, Listed)>>);
+pub(super) struct PodListCache(Mutex<HashMap<String, (Instant, PodListResult)>>);
 
 impl Cluster {
-    pub(crate) async fn pods(&self, namespace: &str, deadline: Instant) -> Listed {
+    pub(crate) async fn pods(&self, namespace: &str, deadline: Instant) -> PodListResult {
         let mut known = self.pods.0.lock().await;
         known.retain(|_, (listed, _)| listed.elapsed() < FRESH);
         if let Some((_, pods)) = known.get(namespace) {
             return pods.clone();
         }
         let pods = match self.list_pods(namespace, deadline).await {
-            Err(Unlisted::Failed(_)) => self.list_pods(namespace, deadline).await,
+            Err(ListError::Failed(_)) => self.list_pods(namespace, deadline).await,
             pods => pods,
         };
         known.insert(namespace.to_owned(), (Instant::now(), pods.clone()));
         pods
     }
 
-    async fn list_pods(&self, namespace: &str, deadline: Instant) -> Listed {
+    async fn list_pods(&self, namespace: &str, deadline: Instant) -> PodListResult {
         let resource = Resource { plural: "pods".into(), namespaced: true, has_status: true };
         let kind = Kind { api_version: "v1".into(), kind: "Pod".into(), resource };
         let mut pods = Vec::new();
@@ -70,9 +70,9 @@ impl Cluster {
                 let restarts = if health.is_some() { restarts } else { 0 };
                 let restarted = (restarts > 0).then(|| pod.clone());
                 let uses = Relations::of("v1", "Pod", namespace, pod).uses;
-                pods.push(Pod { metadata: metadata(), uses, restarts, restarted, health });
+                pods.push(ListedPod { metadata: metadata(), uses, restarts, restarted, health });
             } else if health.is_some() {
-                pods.push(Pod { metadata: metadata(), uses: Vec::new(), restarts: 0, restarted: None, health });
+                pods.push(ListedPod { metadata: metadata(), uses: Vec::new(), restarts: 0, restarted: None, health });
             }
         };
         listing::each(self, &kind, namespace, deadline, keep).await?;

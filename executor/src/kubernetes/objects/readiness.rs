@@ -11,15 +11,15 @@ use serde_json::Value;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub(super) use self::context::Definitions;
-pub(crate) use self::{awaited::Awaited, report::Report};
-use self::{report::Goal, wait::Wait};
+pub(super) use self::context::CrdHintsCache;
+pub(crate) use self::{awaited::ReadinessTarget, report::ReadinessReport};
+use self::{report::Goal, wait::ReadinessWaiter};
 use super::{Cluster, diagnosis, listing::Kind};
 use crate::{
     kubernetes::client::discovery::Resource,
     policy::{
         readiness::{
-            Judge, SinceWrite, State,
+            ReadinessJudge, ReadinessState, SinceWrite,
             restarts::{Stability, Waited},
             time_to_recover,
         },
@@ -30,15 +30,15 @@ use crate::{
 /// Waits until the object is ready or has stalled, until `deadline`, or until `stop` is cancelled.
 pub(crate) async fn until_ready(
     cluster: &Cluster,
-    what: Awaited<'_>,
+    what: ReadinessTarget<'_>,
     stop: &CancellationToken,
     deadline: Instant,
-) -> Report {
-    let Awaited { subject, resource, .. } = &what;
+) -> ReadinessReport {
+    let ReadinessTarget { subject, resource, .. } = &what;
     let judge = if what.is_hook {
-        Judge::of_hooks(&cluster.rules, subject.api_version, subject.kind)
+        ReadinessJudge::of_hooks(&cluster.rules, subject.api_version, subject.kind)
     } else {
-        Judge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status)
+        ReadinessJudge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status)
     };
     let hints = match judge.wants_hints() {
         true => stop.run_until_cancelled(Box::pin(context::hints(cluster, subject, resource, deadline))).await,
@@ -49,20 +49,20 @@ pub(crate) async fn until_ready(
         None => judge,
     };
     if judge.is_configuration() {
-        return Report::READY;
+        return ReadinessReport::READY;
     }
     let mut since = SinceWrite::new(&judge, &what.written);
-    let state = what.written.object.as_ref().map_or(State::Silent, |object| since.state(object));
+    let state = what.written.object.as_ref().map_or(ReadinessState::Silent, |object| since.state(object));
     // Most objects are ready once they are stored and need no watch.
-    if state == State::Ready {
-        return Report::READY;
+    if state == ReadinessState::Ready {
+        return ReadinessReport::READY;
     }
     let is_bound_later =
         Box::pin(context::is_bound_later(cluster, subject, what.written.object.as_ref(), deadline)).await;
     if is_bound_later == Some(true) {
-        return Report::bound_later();
+        return ReadinessReport::bound_later();
     }
-    let wait = Wait::new(cluster, &what, (&judge, since, state), stop, deadline);
+    let wait = ReadinessWaiter::new(cluster, &what, (&judge, since, state), stop, deadline);
     Box::pin(wait.run(is_bound_later.is_none())).await
 }
 
@@ -73,19 +73,19 @@ pub(crate) async fn of_status(
     object: &Value,
     when: &str,
     deadline: Instant,
-) -> Report {
-    let judge = Judge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status);
+) -> ReadinessReport {
+    let judge = ReadinessJudge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status);
     let state = match judge.wants_hints() {
         true => judge.with(&*context::hints(cluster, subject, resource, deadline).await).state(object),
         false => judge.state(object),
     };
-    if matches!(state, State::Ready | State::Partial) {
-        return Report::READY;
+    if matches!(state, ReadinessState::Ready | ReadinessState::Partial) {
+        return ReadinessReport::READY;
     }
     if context::is_bound_later(cluster, subject, Some(object), deadline).await == Some(true) {
-        return Report::bound_later();
+        return ReadinessReport::bound_later();
     }
-    Report::of(Goal::Ready, &state, when, diagnosis::of(cluster, object).await.unwrap_or_default())
+    ReadinessReport::of(Goal::Ready, &state, when, diagnosis::of(cluster, object).await.unwrap_or_default())
 }
 
 /// Returns the report on a workload whose status is good, if a container of it may be in a crash loop.
@@ -94,29 +94,29 @@ pub(crate) async fn of_restarts(
     workload: &Value,
     waited: Option<Waited>,
     when: &str,
-) -> Option<(Stability, Report)> {
+) -> Option<(Stability, ReadinessReport)> {
     let (stability, diagnosis) = diagnosis::of_restarts(cluster, workload, waited).await?;
     let why = match stability {
         Stability::Crashed => "a container has ended after it had become ready",
         Stability::OnTrial | Stability::Stable => "a container has not run for long since its restart",
     };
-    Some((stability, Report::of(Goal::Ready, &State::Progressing(why.into()), when, diagnosis)))
+    Some((stability, ReadinessReport::of(Goal::Ready, &ReadinessState::Progressing(why.into()), when, diagnosis)))
 }
 
 /// Reports whether the objects of a kind are ready once they are stored, whatever they hold.
 pub(crate) fn is_configuration(cluster: &Cluster, kind: &Kind) -> bool {
-    Judge::new(&cluster.rules, &kind.api_version, &kind.kind, kind.resource.has_status).is_configuration()
+    ReadinessJudge::new(&cluster.rules, &kind.api_version, &kind.kind, kind.resource.has_status).is_configuration()
 }
 
 /// Reports whether an object of a kind that was ready can cease to be.
-pub(crate) fn may_relapse(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> bool {
+pub(crate) fn may_lose_readiness(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> bool {
     let Subject { api_version, kind, .. } = *subject;
-    Judge::new(&cluster.rules, api_version, kind, resource.has_status).may_relapse(api_version, kind)
+    ReadinessJudge::new(&cluster.rules, api_version, kind, resource.has_status).may_lose_readiness(api_version, kind)
 }
 
 /// Reports whether an object that is left as it is says that it will not become ready, and no other change may repair it.
 pub(crate) fn has_stalled(cluster: &Cluster, object: &Value, others_change: impl FnOnce() -> bool) -> bool {
     let [api_version, kind] = ["apiVersion", "kind"].map(|field| object[field].as_str().unwrap_or_default());
-    matches!(Judge::new(&cluster.rules, api_version, kind, true).state(object), State::Stalled(_))
+    matches!(ReadinessJudge::new(&cluster.rules, api_version, kind, true).state(object), ReadinessState::Stalled(_))
         && !(time_to_recover(object).is_some() && others_change())
 }

@@ -5,7 +5,7 @@
 //! of the deletion is watched, and the wait ends only when the API server itself reports that the object does not exist, or returns
 //! one with another UID. Finalizers are never changed.
 
-mod answer;
+mod response;
 
 use std::sync::OnceLock;
 
@@ -14,12 +14,12 @@ use kube::client::Body;
 use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use self::answer::{After, after};
+use self::response::{After, after};
 use super::{
     Change, Cluster, Storing,
-    contents::{self, DefaultObjects, Foreign, Own},
-    metadata::Records,
-    object::{self, Found, METADATA_ONLY},
+    contents::{self, ContentDeletionRules, DefaultObjects, Foreign},
+    metadata::MetadataPatcher,
+    object::{self, METADATA_ONLY, ReadResult},
 };
 use crate::{
     backoff::Backoff,
@@ -30,9 +30,9 @@ use crate::{
     mask::Secrets,
     plan::kind,
     policy::{
-        deletion::{Content, Decision, Judge, Kept, Live, Permit},
+        deletion::{ContentClass, DeletionDecision, DeletionJudge, KeepDecision, Live, Permit},
         responses::{
-            classify::{self, Effect, Subject, Verdict},
+            classify::{self, RequestEffect, Subject, Verdict},
             failure::{Failure, Reason},
         },
     },
@@ -50,7 +50,7 @@ const TRIES: u32 = 5;
 pub(crate) struct Removal<'a> {
     pub(crate) subject: Subject<'a>,
     pub(crate) resource: &'a Resource,
-    pub(crate) judge: Judge<'a>,
+    pub(crate) judge: DeletionJudge<'a>,
     /// The object in the design, as JSON. Its secrets are redacted.
     pub(crate) manifest: &'a [u8],
     /// Objects that controllers create in every namespace. They do not keep a namespace from being deleted.
@@ -66,7 +66,7 @@ pub(crate) struct Removal<'a> {
 }
 
 /// Result of a removal.
-pub(crate) struct Outcome {
+pub(crate) struct RemovalOutcome {
     pub(crate) result: Result<Removed, Verdict>,
     pub(crate) warnings: Vec<String>,
     /// Number of write requests that were sent.
@@ -79,14 +79,14 @@ pub(crate) struct Removed {
     /// UID of the object; empty if there was none.
     pub(crate) uid: String,
     /// Whether the answer to the DELETE is the proof.
-    pub(crate) by_answer: bool,
+    pub(crate) proven_by_response: bool,
     /// Why it stays, if it does.
-    pub(crate) kept: Option<Kept>,
+    pub(crate) kept: Option<KeepDecision>,
 }
 
 impl Removed {
     fn new(change: Change, uid: impl Into<String>) -> Self {
-        Self { change, uid: uid.into(), by_answer: false, kept: None }
+        Self { change, uid: uid.into(), proven_by_response: false, kept: None }
     }
 }
 
@@ -102,12 +102,12 @@ pub(crate) async fn remove(
     cluster: &Cluster,
     what: &Removal<'_>,
     listed: Option<&Metadata>,
-    answer_deadline: Instant,
+    response_deadline: Instant,
     deadline: Instant,
     accepted: impl FnOnce(),
-) -> Outcome {
-    let mut log = Log::default();
-    let result = attempt(cluster, what, listed, answer_deadline, deadline, accepted, &mut log).await;
+) -> RemovalOutcome {
+    let mut log = RemovalProgress::default();
+    let result = attempt(cluster, what, listed, response_deadline, deadline, accepted, &mut log).await;
     log.outcome(what, result)
 }
 
@@ -118,7 +118,7 @@ pub(crate) async fn permitted(
     permit: &Permit,
     deadline: Instant,
 ) -> Result<Removed, Verdict> {
-    let mut log = Log::default();
+    let mut log = RemovalProgress::default();
     log.judged.uid = permit.preconditions().0.to_owned();
     let deleted = delete(cluster, what, permit, Storing::Yes, deadline, &mut log).await?;
     conclude(
@@ -133,9 +133,9 @@ pub(crate) async fn permitted(
 }
 
 /// Removes the object in a dry run (S22).
-pub(crate) async fn rehearse(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Outcome {
-    let mut log = Log::default();
-    let result = rehearsed(cluster, what, deadline, &mut log).await;
+pub(crate) async fn dry_run(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> RemovalOutcome {
+    let mut log = RemovalProgress::default();
+    let result = try_dry_run(cluster, what, deadline, &mut log).await;
     log.outcome(what, result)
 }
 
@@ -146,16 +146,16 @@ pub(crate) async fn examine(
     what: &Removal<'_>,
     deadline: Instant,
 ) -> Result<Result<Metadata, Removed>, Verdict> {
-    let mut log = Log::default();
+    let mut log = RemovalProgress::default();
     let permit = permit(cluster, what, None, Storing::Yes, deadline, &mut log).await?;
     Ok(permit.map(|_| log.judged))
 }
 
-async fn rehearsed(
+async fn try_dry_run(
     cluster: &Cluster,
     what: &Removal<'_>,
     deadline: Instant,
-    log: &mut Log,
+    log: &mut RemovalProgress,
 ) -> Result<Removed, Verdict> {
     let permit = match permit(cluster, what, None, Storing::No, deadline, log).await? {
         Ok(permit) => permit,
@@ -176,7 +176,7 @@ async fn rehearsed(
 }
 
 #[derive(Default)]
-struct Log {
+struct RemovalProgress {
     warnings: Vec<String>,
     sent: u32,
     /// The object as it was last judged.
@@ -185,13 +185,13 @@ struct Log {
     left_overs: Option<String>,
 }
 
-impl Log {
-    fn outcome(mut self, what: &Removal<'_>, result: Result<Removed, Verdict>) -> Outcome {
-        if result.as_ref().is_ok_and(|it| it.change == Change::Removed) && !self.judged.uid.is_empty() {
+impl RemovalProgress {
+    fn outcome(mut self, what: &Removal<'_>, result: Result<Removed, Verdict>) -> RemovalOutcome {
+        if result.as_ref().is_ok_and(|removed| removed.change == Change::Removed) && !self.judged.uid.is_empty() {
             what.judge.removed(what.live(&self.judged));
             self.warnings.extend(self.left_overs.map(|names| format!("left-overs of the design go with it: {names}")));
         }
-        Outcome { result, warnings: self.warnings, sent: self.sent }
+        RemovalOutcome { result, warnings: self.warnings, sent: self.sent }
     }
 }
 
@@ -199,18 +199,18 @@ async fn attempt(
     cluster: &Cluster,
     what: &Removal<'_>,
     mut listed: Option<&Metadata>,
-    answer_deadline: Instant,
+    response_deadline: Instant,
     deadline: Instant,
     accepted: impl FnOnce(),
-    log: &mut Log,
+    log: &mut RemovalProgress,
 ) -> Result<Removed, Verdict> {
     let subject = &what.subject;
     let deleted = loop {
-        let permit = match permit(cluster, what, listed.take(), Storing::Yes, answer_deadline, log).await? {
+        let permit = match permit(cluster, what, listed.take(), Storing::Yes, response_deadline, log).await? {
             Ok(permit) => permit,
             Err(settled) => return Ok(settled),
         };
-        match delete(cluster, what, &permit, Storing::Yes, answer_deadline, log).await? {
+        match delete(cluster, what, &permit, Storing::Yes, response_deadline, log).await? {
             Some(deleted) => break deleted,
             None if log.sent < TRIES => {}
             None => return Err(classify::changed_meanwhile(subject)),
@@ -226,12 +226,12 @@ async fn conclude(
     deleted: Deleted,
     deadline: Instant,
     accepted: impl FnOnce(),
-    log: &mut Log,
+    log: &mut RemovalProgress,
 ) -> Result<Removed, Verdict> {
     let subject = &what.subject;
     let removed = Removed::new(Change::Removed, &log.judged.uid);
     let version = match deleted {
-        Deleted::Gone => return Ok(Removed { by_answer: true, ..removed }),
+        Deleted::Gone => return Ok(Removed { proven_by_response: true, ..removed }),
         Deleted::Recreated(other) => {
             log.warnings.push(recreated(&other));
             return Ok(removed);
@@ -256,18 +256,19 @@ async fn permit(
     listed: Option<&Metadata>,
     storing: Storing,
     deadline: Instant,
-    log: &mut Log,
+    log: &mut RemovalProgress,
 ) -> Result<Result<Permit, Removed>, Verdict> {
     let Removal { subject, resource, judge, first_seen, .. } = what;
     // The DELETE is conditional, so a list is recent enough for it. Every other decision needs a read.
     if let Some(listed) = listed
-        && let Decision::Delete(permit) = judge.decide(what.live(listed), None)
+        && let DeletionDecision::Delete(permit) = judge.decide(what.live(listed), None)
     {
         first_seen.get_or_init(|| listed.uid.clone());
         log.judged = listed.clone();
         return Ok(Ok(permit));
     }
-    let Found::There(Bare { metadata }) = object::read(cluster, subject, resource, METADATA_ONLY, deadline).await?
+    let ReadResult::There(Bare { metadata }) =
+        object::read(cluster, subject, resource, METADATA_ONLY, deadline).await?
     else {
         let seen = first_seen.get().map(String::as_str);
         let was_there = what.lost_before || seen.is_some();
@@ -286,22 +287,22 @@ async fn permit(
         let decision = judge.decide(what.live(&metadata), contents.as_ref());
         judge.record(what.live(&metadata), &decision);
         match decision {
-            Decision::Delete(permit) => {
+            DeletionDecision::Delete(permit) => {
                 log.judged = metadata;
                 return Ok(Ok(permit));
             }
-            Decision::ListContents => {
+            DeletionDecision::ListContents => {
                 let found = Box::pin(list_contents(cluster, what, deadline)).await?;
-                log.left_overs = found.named(Content::LeftOver);
+                log.left_overs = found.named(ContentClass::LeftOver);
                 contents = Some(found.contents());
             }
-            Decision::Leave(exit, kept) if storing == Storing::Yes => {
+            DeletionDecision::Leave(exit, kept) if storing == Storing::Yes => {
                 log.sent += 1;
-                let records = Records { cluster, subject, resource, instance: judge.instance(), deadline };
+                let records = MetadataPatcher { cluster, subject, resource, instance: judge.instance(), deadline };
                 Box::pin(records.leave(&metadata, &exit)).await?;
                 break kept;
             }
-            Decision::Leave(_, kept) | Decision::Keep(kept) => break kept,
+            DeletionDecision::Leave(_, kept) | DeletionDecision::Keep(kept) => break kept,
         }
     };
     Ok(Err(Removed { kept: Some(kept), ..Removed::new(Change::Unchanged, metadata.uid) }))
@@ -317,11 +318,15 @@ async fn list_contents(cluster: &Cluster, what: &Removal<'_>, deadline: Instant)
     let subject = &what.subject;
     let deletes_foreign = what.judge.deletes_foreign();
     let deletes_crd = &|name: &str| what.judge.state.deletes_crd(what.judge.at, name);
-    let own = Own { judge: &|object| what.judge.content(object, deletes_foreign), deletes_foreign, deletes_crd };
+    let own = ContentDeletionRules {
+        judge: &|object| what.judge.content(object, deletes_foreign),
+        deletes_foreign,
+        deletes_crd,
+    };
     let listing = async {
         match kind::is_namespace(subject.api_version, subject.kind) {
             true => contents::of_namespace(cluster, subject.name, &own, what.default_objects, deadline).await,
-            false => contents::of_definitions(cluster, &[subject.name], &own, deadline).await,
+            false => contents::of_crds(cluster, &[subject.name], &own, deadline).await,
         }
     };
     let Some(found) = what.stop.run_until_cancelled(listing).await else {
@@ -354,7 +359,7 @@ async fn delete(
     permit: &Permit,
     storing: Storing,
     deadline: Instant,
-    log: &mut Log,
+    log: &mut RemovalProgress,
 ) -> Result<Option<Deleted>, Verdict> {
     let subject = &what.subject;
     let (uid, version) = permit.preconditions();
@@ -388,7 +393,8 @@ async fn delete(
     let target = object::target("DELETE", subject, what.resource, what.attempt);
     log.sent += 1;
     let reply = cluster.send_once(request, &target, deadline).await;
-    let reply = reply.map_err(|why| classify::unanswered(subject, storing.effect(Effect::Deletes), &why))?;
+    let reply =
+        reply.map_err(|why| classify::classify_no_response(subject, storing.effect(RequestEffect::Deletes), &why))?;
     let warnings = warnings(&reply.headers);
     if reply.status == StatusCode::CONFLICT && version.is_some() {
         return Ok(None);
@@ -412,18 +418,18 @@ async fn delete(
     if done.is_some() {
         return Ok(done);
     }
-    let refused = classify::answered(subject, &reply.answer(), &secrets);
+    let refused = classify::classify_response(subject, &reply.error_response(), &secrets);
     if reply.status != StatusCode::CONFLICT {
         return Err(refused);
     }
     // There may be a new object with this name, or the deletion may already be under way.
     match object::read::<Bare>(cluster, subject, what.resource, METADATA_ONLY, deadline).await? {
-        Found::NotThere => Ok(Some(Deleted::Gone)),
-        Found::There(Bare { metadata }) if metadata.uid != uid => Ok(Some(Deleted::Recreated(metadata.uid))),
-        Found::There(Bare { metadata }) if metadata.deletion_timestamp.is_some() => {
+        ReadResult::NotThere => Ok(Some(Deleted::Gone)),
+        ReadResult::There(Bare { metadata }) if metadata.uid != uid => Ok(Some(Deleted::Recreated(metadata.uid))),
+        ReadResult::There(Bare { metadata }) if metadata.deletion_timestamp.is_some() => {
             Ok(Some(Deleted::Accepted { version: Some(metadata.resource_version) }))
         }
-        Found::There(_) => Err(refused),
+        ReadResult::There(_) => Err(refused),
     }
 }
 
@@ -434,8 +440,8 @@ async fn secrets(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Se
     let live =
         object::read::<serde_json::Value>(cluster, &what.subject, what.resource, "application/json", deadline).await;
     match live {
-        Ok(Found::There(live)) => of_design.and(Secrets::of_value(&live)),
-        Ok(Found::NotThere) | Err(_) => of_design,
+        Ok(ReadResult::There(live)) => of_design.and(Secrets::of_value(&live)),
+        Ok(ReadResult::NotThere) | Err(_) => of_design,
     }
 }
 
@@ -467,9 +473,9 @@ async fn until_gone(
         }
         let look = object::read::<Object>(cluster, subject, what.resource, accept(subject), deadline).await;
         let why = match look {
-            Ok(Found::NotThere) => return Ok(None),
-            Ok(Found::There(object)) if object.metadata.uid != uid => return Ok(Some(object.metadata.uid)),
-            Ok(Found::There(object)) => {
+            Ok(ReadResult::NotThere) => return Ok(None),
+            Ok(ReadResult::There(object)) if object.metadata.uid != uid => return Ok(Some(object.metadata.uid)),
+            Ok(ReadResult::There(object)) => {
                 end = end.or_else(|| watch(&object.metadata.resource_version));
                 Ok(lingering(cluster, &object))
             }

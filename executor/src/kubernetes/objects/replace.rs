@@ -3,10 +3,10 @@
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
-use super::metadata::Records;
+use super::metadata::MetadataPatcher;
 use crate::policy::responses::classify::{self, Verdict};
 
-impl Records<'_> {
+impl MetadataPatcher<'_> {
     /// Turns the object `now` into `target`, and returns the result; `None` if the object is no longer `now`. This is a patch,
     /// since credentials that may apply need not have the right to update.
     pub(crate) async fn replace(&self, now: &Value, target: &Value) -> Result<Option<Value>, Verdict> {
@@ -16,11 +16,11 @@ impl Records<'_> {
         let reply = self.merge(&instance.manager, &patch).await?;
         match reply.status {
             StatusCode::OK => serde_json::from_slice(&reply.body)
-                .map_err(|_| classify::unexpected_answer(subject, "it is not an object")),
+                .map_err(|_| classify::unexpected_response(subject, "it is not an object")),
             StatusCode::CONFLICT => Ok(None),
-            _ => Err(classify::answered(
+            _ => Err(classify::classify_response(
                 subject,
-                &reply.answer(),
+                &reply.error_response(),
                 &cluster.secrets_around(target.to_string().as_bytes()),
             )),
         }

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 use super::{
     Cluster,
     lease::{self, MANAGED_BY},
-    listing::{self, Kind, Unlisted},
-    object::{self, Found, METADATA_ONLY},
+    listing::{self, Kind, ListError},
+    object::{self, METADATA_ONLY, ReadResult},
 };
 use crate::{
     kubernetes::client::discovery::Resource,
@@ -24,10 +24,10 @@ use crate::{
         deletion::hook::REVISION_OF,
         deployment::{
             Deployment,
-            revisions::{Place, Revision, Source},
+            revisions::{Revision, RevisionLocation, StoredRevisionSource},
         },
         responses::{
-            classify::{self, Effect, Subject, Verdict},
+            classify::{self, RequestEffect, Subject, Verdict},
             failure::{Failure, Reason},
         },
     },
@@ -46,7 +46,7 @@ const LARGEST_SOURCE: u64 = 64 << 20;
 
 /// A revision or its source as it is stored. Both parts may hold secret values.
 #[derive(Default)]
-pub(crate) struct Content {
+pub(crate) struct RevisionContent {
     /// Empty in a source.
     pub(crate) header: Bytes,
     /// Compressed.
@@ -55,13 +55,13 @@ pub(crate) struct Content {
 
 /// The revisions of a design on a cluster.
 #[derive(Clone, Copy)]
-pub(crate) struct Revisions<'a> {
+pub(crate) struct RevisionStore<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) design: &'a str,
     pub(crate) deadline: Instant,
 }
 
-impl Content {
+impl RevisionContent {
     pub(crate) fn parts(&self) -> u32 {
         u32::try_from(self.steps.len().div_ceil(PART)).unwrap_or(u32::MAX)
     }
@@ -71,8 +71,8 @@ fn secrets() -> Resource {
     Resource { plural: "secrets".into(), namespaced: true, has_status: false }
 }
 
-impl Revisions<'_> {
-    fn names(&self, Place { digest, parts, .. }: Place<'_>) -> Vec<String> {
+impl RevisionStore<'_> {
+    fn names(&self, RevisionLocation { digest, parts, .. }: RevisionLocation<'_>) -> Vec<String> {
         let start = lease::name_of(self.design);
         (1..=parts.min(MOST_PARTS)).map(|part| format!("{start}-{digest:.16}-{part}")).collect()
     }
@@ -82,7 +82,12 @@ impl Revisions<'_> {
     }
 
     /// Creates the Secrets that do not exist. `home` is the namespace of the deployment's objects.
-    pub(crate) async fn write(&self, place: Place<'_>, content: &Content, home: &str) -> Result<(), Failure> {
+    pub(crate) async fn write(
+        &self,
+        place: RevisionLocation<'_>,
+        content: &RevisionContent,
+        home: &str,
+    ) -> Result<(), Failure> {
         let namespace = place.namespace;
         for (ix, (name, steps)) in self.names(place).iter().zip(content.steps.chunks(PART)).enumerate() {
             let mut secret = json!({
@@ -107,28 +112,32 @@ impl Revisions<'_> {
     }
 
     /// Returns `None` if one of its Secrets is gone or damaged.
-    pub(crate) async fn read(&self, place: Place<'_>) -> Result<Option<Content>, Failure> {
+    pub(crate) async fn read(&self, place: RevisionLocation<'_>) -> Result<Option<RevisionContent>, Failure> {
         let mut header = None;
         let mut steps = Vec::new();
         for name in self.names(place) {
             let subject = self.subject(place.namespace, &name);
             let read =
                 object::read::<Value>(self.cluster, &subject, &secrets(), "application/json", self.deadline).await;
-            let Found::There(secret) = read.map_err(failure)? else { return Ok(None) };
+            let ReadResult::There(secret) = read.map_err(failure)? else { return Ok(None) };
             let data = |key: &str| STANDARD.decode(secret["data"][key].as_str()?).ok();
             let Some(part) = data("steps") else { return Ok(None) };
             steps.extend(part);
             header = header.or_else(|| data("header"));
         }
-        Ok(Some(Content { header: header.unwrap_or_default().into(), steps: steps.into() }))
+        Ok(Some(RevisionContent { header: header.unwrap_or_default().into(), steps: steps.into() }))
     }
 
     /// Returns `None` if one of its Secrets is gone, or is not the one that the record names.
-    pub(crate) async fn read_source(&self, source: &Source) -> Result<Option<v1::PlanSource>, Failure> {
-        let decode = |content: Content| {
+    pub(crate) async fn read_source(&self, source: &StoredRevisionSource) -> Result<Option<v1::PlanSource>, Failure> {
+        let decode = |content: RevisionContent| {
             let mut encoded = Vec::new();
             zstd::Decoder::new(&*content.steps).ok()?.take(LARGEST_SOURCE).read_to_end(&mut encoded).ok()?;
-            if Source::digest_of(&encoded) == source.digest { v1::PlanSource::decode(&*encoded).ok() } else { None }
+            if StoredRevisionSource::digest_of(&encoded) == source.digest {
+                v1::PlanSource::decode(&*encoded).ok()
+            } else {
+                None
+            }
         };
         Ok(self.read(source.place()).await?.and_then(decode))
     }
@@ -144,20 +153,20 @@ impl Revisions<'_> {
         Some(record.without_lost(|place| lost.iter().any(|known| known.is_same(place))))
     }
 
-    async fn lost<'r>(&self, revisions: impl Iterator<Item = &'r Revision>) -> Vec<Place<'r>> {
+    async fn lost<'r>(&self, revisions: impl Iterator<Item = &'r Revision>) -> Vec<RevisionLocation<'r>> {
         let mut reads = Vec::new();
         for place in BTreeSet::from_iter(revisions.flat_map(Revision::places)) {
             reads.push(async move {
                 let name = self.names(place).pop()?;
                 let subject = self.subject(place.namespace, &name);
                 let read = object::read::<Bare>(self.cluster, &subject, &secrets(), METADATA_ONLY, self.deadline).await;
-                matches!(read, Ok(Found::NotThere)).then_some(place)
+                matches!(read, Ok(ReadResult::NotThere)).then_some(place)
             });
         }
         join_all(reads).await.into_iter().flatten().collect()
     }
 
-    pub(crate) async fn delete(&self, place: Place<'_>) -> Result<(), Failure> {
+    pub(crate) async fn delete(&self, place: RevisionLocation<'_>) -> Result<(), Failure> {
         self.delete_named(place.namespace, self.names(place)).await
     }
 
@@ -172,11 +181,11 @@ impl Revisions<'_> {
         &self,
         namespace: &str,
         of: &Deployment,
-        named: &[Place<'_>],
+        named: &[RevisionLocation<'_>],
     ) -> Result<(), Failure> {
         let mut secrets = match self.list(namespace).await {
             // The same credentials cannot have stored one there either.
-            Err(Unlisted::Forbidden(_)) => return Ok(()),
+            Err(ListError::Forbidden(_)) => return Ok(()),
             listed => listed.map_err(unlisted)?,
         };
         let named: Vec<_> = named.iter().flat_map(|place| self.names(*place)).collect();
@@ -189,7 +198,7 @@ impl Revisions<'_> {
         self.delete_named(namespace, secrets.into_iter().map(|secret| secret.name).collect()).await
     }
 
-    async fn list(&self, namespace: &str) -> Result<Vec<Metadata>, Unlisted> {
+    async fn list(&self, namespace: &str) -> Result<Vec<Metadata>, ListError> {
         let kind = Kind { api_version: "v1".into(), kind: "Secret".into(), resource: secrets() };
         let mut found =
             listing::labelled(self.cluster, &kind, namespace, (REVISION_OF, self.design), self.deadline).await?;
@@ -219,20 +228,20 @@ impl Revisions<'_> {
         let request = request.map_err(|error| failure(classify::no_path(&error)))?;
         let resource = secrets();
         let reply = self.cluster.send(request, &object::target(method, subject, &resource, 1), self.deadline).await;
-        let effect = if method == "DELETE" { Effect::Deletes } else { Effect::Writes };
-        let reply = reply.map_err(|why| failure(classify::unanswered(subject, effect, &why)))?;
+        let effect = if method == "DELETE" { RequestEffect::Deletes } else { RequestEffect::Writes };
+        let reply = reply.map_err(|why| failure(classify::classify_no_response(subject, effect, &why)))?;
         if reply.status.is_success() || reply.status == as_good {
             return Ok(());
         }
         // A webhook may quote the Secret.
         let secrets = self.cluster.secrets_around(body.to_string().as_bytes());
-        Err(failure(classify::answered(subject, &reply.answer(), &secrets)))
+        Err(failure(classify::classify_response(subject, &reply.error_response(), &secrets)))
     }
 }
 
 /// Returns the values that were encrypted for any revision of a deployment, as far as they can be read.
 pub(crate) async fn secret_values(cluster: &Cluster, deployment: &Deployment, deadline: Instant) -> Vec<String> {
-    let revisions = Revisions { cluster, design: &deployment.design, deadline };
+    let revisions = RevisionStore { cluster, design: &deployment.design, deadline };
     let mut reads = Vec::new();
     for source in deployment.revisions.iter().filter_map(|revision| revision.source.as_ref()) {
         if source.has_secret_values {
@@ -242,7 +251,7 @@ pub(crate) async fn secret_values(cluster: &Cluster, deployment: &Deployment, de
     join_all(reads).await.into_iter().flatten().flatten().flat_map(|source| source.secret_values).collect()
 }
 
-fn unlisted(why: Unlisted) -> Failure {
+fn unlisted(why: ListError) -> Failure {
     Failure::new(Reason::UnexpectedAnswer, String::from(why))
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::Cluster;
-use crate::kubernetes::client::Target;
+use crate::kubernetes::client::RequestTarget;
 
 /// Returns whether the credentials may make such a request; `None` if there is no answer.
 pub(crate) async fn allow(cluster: &Cluster, request: ResourceAttributes, deadline: Instant) -> Option<bool> {
@@ -20,7 +20,7 @@ pub(crate) async fn allow(cluster: &Cluster, request: ResourceAttributes, deadli
         .header(header::CONTENT_TYPE, "application/json")
         .body(Body::from(review.to_string().into_bytes()))
         .ok()?;
-    let target = Target { method: "POST", resource: "selfsubjectaccessreviews", ..Target::default() };
+    let target = RequestTarget { method: "POST", resource: "selfsubjectaccessreviews", ..RequestTarget::default() };
     let reply = cluster.send(request, &target, deadline).await.ok()?;
     serde_json::from_slice::<Value>(&reply.body).ok()?["status"]["allowed"].as_bool()
 }

@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     Cluster,
-    watch::{self, Event, Selector, Start},
+    watch::{self, ObjectEvent, WatchSelector, WatchStart},
 };
 use crate::{in_use::InUse, kubernetes::client::discovery::Resource, policy::responses::classify::Subject};
 
@@ -23,7 +23,7 @@ const MOST: usize = 90;
 
 /// Last known state of an object.
 #[derive(Clone, Debug)]
-pub(crate) enum Look {
+pub(crate) enum WatchedObjectState {
     /// Nothing is known yet.
     Nothing,
     There(Arc<Value>),
@@ -35,42 +35,42 @@ pub(crate) enum Look {
 
 /// The objects that a watch has shown so far.
 #[derive(Default)]
-struct Objects {
+struct WatchedObjects {
     /// By namespace and name.
-    seen: BTreeMap<(String, String), Sender<Look>>,
+    seen: BTreeMap<(String, String), Sender<WatchedObjectState>>,
     refused: bool,
 }
 
 /// The watches of one cluster that are in use.
 #[derive(Default)]
 pub(super) struct Watches {
-    open: InUse<Key, Watch>,
+    open: InUse<WatchKey, ObjectWatch>,
     /// Kinds that the credentials may not watch over all namespaces.
     narrow: Narrow,
 }
 
 /// API version and plural, and the objects that are watched.
-type Kind = ([String; 2], Selector);
+type WatchedKind = ([String; 2], WatchSelector);
 
-type Narrow = Arc<Mutex<BTreeSet<Kind>>>;
+type Narrow = Arc<Mutex<BTreeSet<WatchedKind>>>;
 
 /// Kind and namespace of a watch; all namespaces if that is empty.
-type Key = (Kind, String);
+type WatchKey = (WatchedKind, String);
 
-struct Watch {
-    objects: Arc<Mutex<Objects>>,
+struct ObjectWatch {
+    objects: Arc<Mutex<WatchedObjects>>,
     /// Task that is aborted with the last wait. `None` if there were too many watches.
     _task: Option<AbortOnDropHandle<()>>,
 }
 
 /// Subscription to the states of one object.
 pub(super) struct Looks {
-    seen: Receiver<Look>,
+    seen: Receiver<WatchedObjectState>,
     /// Whether the current state has not been returned yet.
     fresh: bool,
     /// Whether the watch covers all namespaces although the object is in one.
     is_wide: bool,
-    _watch: Arc<Watch>,
+    _watch: Arc<ObjectWatch>,
 }
 
 impl Looks {
@@ -81,8 +81,8 @@ impl Looks {
     }
 
     /// Waits for the next state of the object. The first call returns the current one.
-    pub(super) async fn next(&mut self) -> Look {
-        if !std::mem::take(&mut self.fresh) && !matches!(*self.seen.borrow(), Look::Refused) {
+    pub(super) async fn next(&mut self) -> WatchedObjectState {
+        if !std::mem::take(&mut self.fresh) && !matches!(*self.seen.borrow(), WatchedObjectState::Refused) {
             // This cannot fail: the sender lives as long as the watch, which `self` holds.
             self.seen.changed().await.ok();
         }
@@ -97,7 +97,7 @@ impl Watches {
         cluster: &Cluster,
         subject: &Subject<'_>,
         resource: &Resource,
-        selector: Selector,
+        selector: WatchSelector,
     ) -> Looks {
         let namespace = if resource.namespaced { subject.namespace } else { "" };
         let kind = ([subject.api_version, &resource.plural].map(str::to_owned), selector.clone());
@@ -108,10 +108,10 @@ impl Watches {
         let are_enough = self.open.count(|_| true) >= MOST;
         let watch = self.open.get((kind.clone(), watched.to_owned()), || {
             if are_enough {
-                return Watch::none();
+                return ObjectWatch::none();
             }
             let refused = is_wide.then(|| (self.narrow.clone(), kind));
-            Watch::open(cluster, &Subject { namespace: watched, ..subject.clone() }, resource, selector, refused)
+            ObjectWatch::open(cluster, &Subject { namespace: watched, ..subject.clone() }, resource, selector, refused)
         });
         let seen = lock(&watch.objects).entry((namespace, subject.name)).subscribe();
         Looks { seen, fresh: true, is_wide, _watch: watch }
@@ -119,16 +119,19 @@ impl Watches {
 
     /// Reports whether one watch over all namespaces should replace further ones: there are many, and it is not known to be
     /// forbidden.
-    fn has_many(&self, kind: &Kind) -> bool {
+    fn has_many(&self, kind: &WatchedKind) -> bool {
         self.open.count(|(its, namespace)| its == kind && !namespace.is_empty()) >= NAMESPACES
             && !self.narrow.lock().expect("nothing panics while it holds the lock").contains(kind)
     }
 }
 
-impl Watch {
+impl ObjectWatch {
     /// Returns a watch that is refused, so callers read their objects instead.
     fn none() -> Self {
-        Self { objects: Arc::new(Mutex::new(Objects { refused: true, ..Objects::default() })), _task: None }
+        Self {
+            objects: Arc::new(Mutex::new(WatchedObjects { refused: true, ..WatchedObjects::default() })),
+            _task: None,
+        }
     }
 
     /// Watches the kind in the subject's namespace, or in all if that is empty. If it is refused, records the kind in `refused`.
@@ -136,33 +139,33 @@ impl Watch {
         cluster: &Cluster,
         subject: &Subject<'_>,
         resource: &Resource,
-        selector: Selector,
-        refused: Option<(Narrow, Kind)>,
+        selector: WatchSelector,
+        refused: Option<(Narrow, WatchedKind)>,
     ) -> Self {
-        let objects = Arc::<Mutex<Objects>>::default();
+        let objects = Arc::<Mutex<WatchedObjects>>::default();
         let seen = objects.clone();
-        let on_event = move |event: Event<Value>| match event {
-            Event::Changed(object) => {
+        let on_event = move |event: ObjectEvent<Value>| match event {
+            ObjectEvent::Changed(object) => {
                 let object = Arc::new(object);
-                lock(&seen).set(&object, Look::There(object.clone()));
+                lock(&seen).set(&object, WatchedObjectState::There(object.clone()));
             }
-            Event::Deleted(object) => {
+            ObjectEvent::Deleted(object) => {
                 let object = Arc::new(object);
-                lock(&seen).set(&object, Look::Gone(object.clone()));
+                lock(&seen).set(&object, WatchedObjectState::Gone(object.clone()));
             }
-            Event::Ended => {
+            ObjectEvent::Ended => {
                 if let Some((narrow, kind)) = &refused {
                     narrow.lock().expect("nothing panics while it holds the lock").insert(kind.clone());
                 }
                 lock(&seen).refuse();
             }
         };
-        Self { objects, _task: Some(watch::spawn(cluster, subject, resource, Start::Current(selector), on_event)) }
+        Self { objects, _task: Some(watch::spawn(cluster, subject, resource, WatchStart::Current(selector), on_event)) }
     }
 }
 
-impl Objects {
-    fn set(&mut self, object: &Value, look: Look) {
+impl WatchedObjects {
+    fn set(&mut self, object: &Value, look: WatchedObjectState) {
         let metadata = &object["metadata"];
         if let Some(name) = metadata["name"].as_str() {
             let namespace = metadata["namespace"].as_str().unwrap_or_default();
@@ -173,16 +176,16 @@ impl Objects {
     fn refuse(&mut self) {
         self.refused = true;
         for seen in self.seen.values() {
-            seen.send_replace(Look::Refused);
+            seen.send_replace(WatchedObjectState::Refused);
         }
     }
 
-    fn entry(&mut self, (namespace, name): (&str, &str)) -> &Sender<Look> {
-        let first = if self.refused { Look::Refused } else { Look::Nothing };
+    fn entry(&mut self, (namespace, name): (&str, &str)) -> &Sender<WatchedObjectState> {
+        let first = if self.refused { WatchedObjectState::Refused } else { WatchedObjectState::Nothing };
         self.seen.entry((namespace.to_owned(), name.to_owned())).or_insert_with(|| Sender::new(first))
     }
 }
 
-fn lock(objects: &Mutex<Objects>) -> MutexGuard<'_, Objects> {
+fn lock(objects: &Mutex<WatchedObjects>) -> MutexGuard<'_, WatchedObjects> {
     objects.lock().expect("nothing panics while it holds the lock")
 }

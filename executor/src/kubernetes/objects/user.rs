@@ -7,19 +7,19 @@ use serde_json::{Value, json};
 use tokio::time::{Duration, Instant};
 
 use super::Cluster;
-use crate::{kubernetes::client::Target, plan::removal::User};
+use crate::{kubernetes::client::RequestTarget, plan::removal::KubernetesUser};
 
 /// The response only decides an order and names a caller, so a cluster that is down must not hold up the others for long.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Returns the run's user if the API server has been asked.
-    pub(crate) fn known_user(&self) -> Option<&User> {
+    pub(crate) fn known_user(&self) -> Option<&KubernetesUser> {
         self.user.get()?.as_ref()
     }
 
     /// Returns the run's user; `None` if the API server does not respond, or is older than Kubernetes 1.28.
-    pub(crate) async fn user(&self) -> Option<&User> {
+    pub(crate) async fn user(&self) -> Option<&KubernetesUser> {
         let ask = async || {
             let api_version = "authentication.k8s.io/v1";
             let kind = "SelfSubjectReview";
@@ -27,10 +27,10 @@ impl Cluster {
             let body = Body::from(json!({"apiVersion": api_version, "kind": kind}).to_string().into_bytes());
             let request = Request::post(format!("/apis/{api_version}/{resource}"));
             let request = request.header(header::CONTENT_TYPE, "application/json").body(body).ok()?;
-            let target = Target { method: "POST", resource, api_version, kind, ..Target::default() };
+            let target = RequestTarget { method: "POST", resource, api_version, kind, ..RequestTarget::default() };
             let reply = self.send(request, &target, Instant::now() + TIMEOUT).await.ok()?;
             let review: Value = serde_json::from_slice(&reply.body).ok().filter(|_| reply.status.is_success())?;
-            User::deserialize(&review["status"]["userInfo"]).ok()
+            KubernetesUser::deserialize(&review["status"]["userInfo"]).ok()
         };
         self.user.get_or_init(ask).await.as_ref()
     }

@@ -16,9 +16,9 @@ use tracing::Instrument;
 
 use super::{Cluster, object};
 use crate::{
-    kubernetes::client::{Target, discovery::Resource},
+    kubernetes::client::{RequestTarget, discovery::Resource},
     policy::responses::classify::Subject,
-    wire::Item,
+    wire::IdentityItem,
 };
 
 /// Minimum time between two openings of a watch, so that a server that closes each one is not overloaded.
@@ -30,17 +30,17 @@ const LONGEST_OPENING: Duration = Duration::from_secs(80);
 const LONGEST_SILENCE: Duration = Duration::from_secs(10);
 
 /// Where a watch begins, and begins again after an interruption.
-pub(super) enum Start {
+pub(super) enum WatchStart {
     /// With the current objects that are selected. This needs no separate list and no resource version that could have expired
     /// (Kubernetes API concepts, "Get state and start at most recent").
-    Current(Selector),
+    Current(WatchSelector),
     /// After a resource version, with all objects of the kind. No event is missed: if one may have been, the watch ends.
     After(String),
 }
 
 /// The objects that a watch is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Selector {
+pub(super) enum WatchSelector {
     /// Those with the ownership label of this design.
     Design(String),
     Name(String),
@@ -48,7 +48,7 @@ pub(super) enum Selector {
 
 /// What a watch shows.
 #[derive(Debug, PartialEq)]
-pub(super) enum Event<T> {
+pub(super) enum ObjectEvent<T> {
     /// The object exists in this state.
     Changed(T),
     /// The object was deleted in this state, or is no longer selected.
@@ -58,14 +58,14 @@ pub(super) enum Event<T> {
 }
 
 /// The part of an object that a watch reads.
-pub(super) trait Watched: Clone + DeserializeOwned + Send + 'static {
+pub(super) trait WatchedObject: Clone + DeserializeOwned + Send + 'static {
     /// `Accept` header that asks for this part.
     const ACCEPT: &'static str;
 
     fn resource_version(&self) -> &str;
 }
 
-impl Watched for Value {
+impl WatchedObject for Value {
     const ACCEPT: &'static str = "application/json";
 
     fn resource_version(&self) -> &str {
@@ -73,7 +73,7 @@ impl Watched for Value {
     }
 }
 
-impl Watched for Item {
+impl WatchedObject for IdentityItem {
     const ACCEPT: &'static str = object::METADATA_ONLY;
 
     fn resource_version(&self) -> &str {
@@ -81,14 +81,16 @@ impl Watched for Item {
     }
 }
 
-impl Start {
+impl WatchStart {
     fn query(&self) -> String {
         let escaped = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
         let start = match self {
-            Self::Current(Selector::Design(id)) => {
+            Self::Current(WatchSelector::Design(id)) => {
                 format!("labelSelector={}%3D{}", escaped(object::DESIGN_LABEL), escaped(id.as_str()))
             }
-            Self::Current(Selector::Name(name)) => format!("fieldSelector=metadata.name%3D{}", escaped(name.as_str())),
+            Self::Current(WatchSelector::Name(name)) => {
+                format!("fieldSelector=metadata.name%3D{}", escaped(name.as_str()))
+            }
             Self::After(version) => format!("resourceVersion={}", escaped(version.as_str())),
         };
         format!("watch=1&allowWatchBookmarks=true&{start}")
@@ -119,15 +121,15 @@ impl Start {
 }
 
 /// Watches the subject's kind in its namespace, or in all if that is empty, until the returned task is dropped.
-pub(super) fn spawn<T: Watched>(
+pub(super) fn spawn<T: WatchedObject>(
     cluster: &Cluster,
     subject: &Subject<'_>,
     resource: &Resource,
-    start: Start,
-    on_event: impl FnMut(Event<T>) + Send + 'static,
+    start: WatchStart,
+    on_event: impl FnMut(ObjectEvent<T>) + Send + 'static,
 ) -> AbortOnDropHandle<()> {
     let path = object::collection(subject.api_version, resource, subject.namespace);
-    let target = Target { name: "", ..object::target("WATCH", subject, resource, 1) };
+    let target = RequestTarget { name: "", ..object::target("WATCH", subject, resource, 1) };
     let span = cluster.span(&target, &format!("{path}?{}", start.query()).parse().unwrap_or_default());
     let mut headers = HeaderMap::new();
     headers.insert(header::ACCEPT, HeaderValue::from_static(T::ACCEPT));
@@ -136,12 +138,12 @@ pub(super) fn spawn<T: Watched>(
     AbortOnDropHandle::new(tokio::spawn(task.instrument(span)))
 }
 
-async fn follow<T: Watched>(
+async fn follow<T: WatchedObject>(
     client: kube::Client,
     path: String,
     headers: HeaderMap,
-    mut start: Start,
-    mut on_event: impl FnMut(Event<T>),
+    mut start: WatchStart,
+    mut on_event: impl FnMut(ObjectEvent<T>),
 ) {
     loop {
         let opened = Instant::now();
@@ -156,22 +158,24 @@ async fn follow<T: Watched>(
                     match event {
                         WatchEvent::Added(object) | WatchEvent::Modified(object) => {
                             start.advance_to(object.resource_version());
-                            on_event(Event::Changed(object));
+                            on_event(ObjectEvent::Changed(object));
                         }
                         WatchEvent::Deleted(object) => {
                             start.advance_to(object.resource_version());
-                            on_event(Event::Deleted(object));
+                            on_event(ObjectEvent::Deleted(object));
                         }
                         WatchEvent::Bookmark(bookmark) => start.advance_to(&bookmark.metadata.resource_version),
                         // The version has expired, or the server has lost events.
-                        WatchEvent::Error(_) if matches!(start, Start::After(_)) => return on_event(Event::Ended),
+                        WatchEvent::Error(_) if matches!(start, WatchStart::After(_)) => {
+                            return on_event(ObjectEvent::Ended);
+                        }
                         WatchEvent::Error(_) => break,
                     }
                 }
             }
             Ok(Err(kube::Error::Api(status))) if start.is_refused_by(status.code) => {
                 tracing::debug!(code = status.code, "the watch was refused");
-                return on_event(Event::Ended);
+                return on_event(ObjectEvent::Ended);
             }
             Ok(Err(_)) | Err(_) => tracing::debug!("the watch could not be opened"),
         }
@@ -204,7 +208,7 @@ mod tests {
     }
 
     /// Follows a watch whose openings get `responses`. Returns the last parameter of each opening, and the events.
-    async fn followed(start: Start, responses: Vec<(u16, String)>) -> (Vec<String>, Vec<Event<Value>>) {
+    async fn followed(start: WatchStart, responses: Vec<(u16, String)>) -> (Vec<String>, Vec<ObjectEvent<Value>>) {
         let asked = Arc::new(Mutex::new(Vec::new()));
         let mut events = Vec::new();
         let noted = asked.clone();
@@ -229,9 +233,9 @@ mod tests {
             stream(&[("BOOKMARK", at("7"))]),
             stream(&[("ERROR", status(410))]),
         ];
-        let (asked, events) = followed(Start::After("1".into()), responses).await;
+        let (asked, events) = followed(WatchStart::After("1".into()), responses).await;
         assert_eq!(asked, [1, 3, 3, 7].map(|version| format!("resourceVersion={version}")));
-        assert_eq!(events, [Event::Changed(at("2")), Event::Deleted(at("3")), Event::Ended]);
+        assert_eq!(events, [ObjectEvent::Changed(at("2")), ObjectEvent::Deleted(at("3")), ObjectEvent::Ended]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -242,8 +246,8 @@ mod tests {
             stream(&[("ADDED", at("3"))]),
             (403, status(403).to_string()),
         ];
-        let (asked, events) = followed(Start::Current(Selector::Design("a&b".into())), responses).await;
+        let (asked, events) = followed(WatchStart::Current(WatchSelector::Design("a&b".into())), responses).await;
         assert_eq!(asked, ["labelSelector=design%2Emeshery%2Eio%2Fid%3Da%26b"; 4]);
-        assert_eq!(events, [Event::Changed(at("2")), Event::Changed(at("3")), Event::Ended]);
+        assert_eq!(events, [ObjectEvent::Changed(at("2")), ObjectEvent::Changed(at("3")), ObjectEvent::Ended]);
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 /// A namespaced object of the design, as it was before the run.
-pub(crate) struct Found<'a> {
+pub(crate) struct ExistingObject<'a> {
     pub(crate) namespace: &'a str,
     /// The default namespaces of the runs that have applied it.
     pub(crate) defaults: BTreeSet<String>,
@@ -17,15 +17,17 @@ pub(crate) struct Found<'a> {
 
 /// Returns the other default namespaces that stand for this same deployment. `own` is that of the run, and `planned` are the
 /// namespaces of the plan's objects. When in doubt, it is a second copy.
-pub(super) fn same_deployments(own: &str, planned: &HashSet<&str>, found: &[Found<'_>]) -> BTreeSet<String> {
+pub(super) fn same_deployments(own: &str, planned: &HashSet<&str>, found: &[ExistingObject<'_>]) -> BTreeSet<String> {
     // Objects outside the run's default namespace may be what two copies share, so they prove something only if there are no others.
-    let witnesses = found.iter().filter(|it| it.is_planned && (it.namespace == own || !planned.contains(own)));
-    let candidates: BTreeSet<_> = witnesses.flat_map(|it| &it.defaults).filter(|other| *other != own).collect();
-    let shows_a_copy = |other: &String, it: &Found<'_>| match it.defaults.contains(other) {
-        true => it.is_elsewhere || (it.namespace == other && !planned.contains(it.namespace)),
-        false => it.namespace == own,
+    let witnesses =
+        found.iter().filter(|object| object.is_planned && (object.namespace == own || !planned.contains(own)));
+    let candidates: BTreeSet<_> =
+        witnesses.flat_map(|witness| &witness.defaults).filter(|other| *other != own).collect();
+    let shows_a_copy = |other: &String, object: &ExistingObject<'_>| match object.defaults.contains(other) {
+        true => object.is_elsewhere || (object.namespace == other && !planned.contains(object.namespace)),
+        false => object.namespace == own,
     };
-    candidates.into_iter().filter(|other| !found.iter().any(|it| shows_a_copy(other, it))).cloned().collect()
+    candidates.into_iter().filter(|other| !found.iter().any(|object| shows_a_copy(other, object))).cloned().collect()
 }
 
 #[cfg(test)]
@@ -34,7 +36,7 @@ mod tests {
 
     /// Each object is its namespace, its default namespaces, and `planned`, `dropped` or `elsewhere`. The run's default is `prod`.
     fn same(planned: &[&str], found: &[(&str, &str, &str)]) -> Vec<String> {
-        let found = found.iter().map(|&(namespace, defaults, role)| Found {
+        let found = found.iter().map(|&(namespace, defaults, role)| ExistingObject {
             namespace,
             defaults: defaults.split(',').map(String::from).collect(),
             is_planned: role == "planned",

@@ -7,7 +7,7 @@ use switchyard_proto::{
     hooks::{self, Role},
 };
 
-use super::{Live, Permit, keep::Occasion};
+use super::{Live, Permit, keep::DeletionTrigger};
 use crate::{
     plan::kind::{group, runs_to_an_end},
     policy::ownership::{COMPONENT_ID, Instance, Owner, helm, owner},
@@ -24,8 +24,8 @@ pub(crate) const BESIDE_OBJECTS: &str = "switchyard.dev/beside-objects";
 
 /// What is known of a hook.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Facts {
-    pub(crate) kind: Kind,
+pub(crate) struct HookDeletionFacts {
+    pub(crate) kind: HookKind,
     pub(crate) deletes_before: bool,
     /// Whether the manifest or the live object has a keep annotation.
     pub(crate) is_kept: bool,
@@ -39,7 +39,7 @@ pub(crate) struct Facts {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum HookKind {
     /// A Job, a Pod or a workflow. It runs only when it is created.
     Task,
     /// A Namespace, a CRD, a claim or a volume.
@@ -51,13 +51,13 @@ pub(crate) enum Kind {
 /// The object that has the hook's name.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Present {
-    pub(crate) whose: Whose,
+    pub(crate) whose: HookObjectOwner,
     /// Whether it is paused or create-only.
     pub(crate) is_held: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Whose {
+pub(crate) enum HookObjectOwner {
     /// This run has written it for this hook.
     ThisRun,
     /// A hook of the design, or of no design.
@@ -69,7 +69,7 @@ pub(crate) enum Whose {
 
 /// What running a hook begins with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Treatment {
+pub(crate) enum HookTreatment {
     /// The object is created, or applied to the present one.
     Apply,
     /// The present object is deleted first.
@@ -81,7 +81,7 @@ pub(crate) enum Treatment {
     Refuse,
 }
 
-impl Kind {
+impl HookKind {
     pub(crate) fn of(api_version: &str, kind: &str) -> Self {
         match (group(api_version), kind) {
             _ if runs_to_an_end(api_version, kind) => Self::Task,
@@ -93,31 +93,35 @@ impl Kind {
     }
 }
 
-pub(crate) fn treatment(facts: Facts, present: Option<Present>) -> Treatment {
-    let Some(Present { whose, is_held }) = present else { return Treatment::Apply };
+pub(crate) fn treatment(facts: HookDeletionFacts, present: Option<Present>) -> HookTreatment {
+    let Some(Present { whose, is_held }) = present else { return HookTreatment::Apply };
     match (whose, facts.kind) {
-        (Whose::ThisRun, _) => Treatment::Await,
-        _ if is_held => Treatment::Leave("its object is paused or create-only"),
-        (Whose::Others, _) if facts.stands_in => Treatment::Leave("an object of others has its name"),
-        (Whose::Others, Kind::Data) => Treatment::Leave("it exists already"),
-        (Whose::Others, _) if !facts.takes_over => Treatment::Refuse,
-        (Whose::Ordinary, _) if facts.spares_ordinary => Treatment::Leave("an ordinary object has its name"),
-        (_, Kind::Task) => Treatment::Replace,
-        (_, Kind::Secret) if facts.is_repeated => Treatment::Leave("the objects of the unfinished install may use it"),
-        (_, Kind::Secret | Kind::Other) if facts.deletes_before && !facts.is_kept && !facts.stands_in => {
-            Treatment::Replace
+        (HookObjectOwner::ThisRun, _) => HookTreatment::Await,
+        _ if is_held => HookTreatment::Leave("its object is paused or create-only"),
+        (HookObjectOwner::Others, _) if facts.stands_in => HookTreatment::Leave("an object of others has its name"),
+        (HookObjectOwner::Others, HookKind::Data) => HookTreatment::Leave("it exists already"),
+        (HookObjectOwner::Others, _) if !facts.takes_over => HookTreatment::Refuse,
+        (HookObjectOwner::Ordinary, _) if facts.spares_ordinary => {
+            HookTreatment::Leave("an ordinary object has its name")
         }
-        _ => Treatment::Apply,
+        (_, HookKind::Task) => HookTreatment::Replace,
+        (_, HookKind::Secret) if facts.is_repeated => {
+            HookTreatment::Leave("the objects of the unfinished install may use it")
+        }
+        (_, HookKind::Secret | HookKind::Other) if facts.deletes_before && !facts.is_kept && !facts.stands_in => {
+            HookTreatment::Replace
+        }
+        _ => HookTreatment::Apply,
     }
 }
 
 /// Reports whether the hook's delete policy applies once it has run. `is_new` states whether the run has created the object.
-pub(crate) fn may_delete_after(facts: Facts, is_new: bool, is_definition: bool) -> bool {
+pub(crate) fn may_delete_after(facts: HookDeletionFacts, is_new: bool, is_crd: bool) -> bool {
     match facts.kind {
-        Kind::Task => true,
-        _ if facts.is_kept || facts.stands_in || is_definition => false,
-        Kind::Data => is_new,
-        Kind::Secret | Kind::Other => true,
+        HookKind::Task => true,
+        _ if facts.is_kept || facts.stands_in || is_crd => false,
+        HookKind::Data => is_new,
+        HookKind::Secret | HookKind::Other => true,
     }
 }
 
@@ -169,19 +173,19 @@ impl Live<'_> {
 
     /// Reports whether the object has a keep annotation of any tool.
     pub(crate) fn is_kept(&self) -> bool {
-        self.keep(Occasion { is_dropped: true, undeploys: true }).is_some()
+        self.keep(DeletionTrigger { is_dropped: true, undeploys: true }).is_some()
     }
 
     /// Returns whose the object is, to the hook that has its name. `run` is the value of [`RUN`] for that hook.
-    pub(crate) fn whose(&self, instance: &Instance, run: &str) -> Whose {
+    pub(crate) fn whose(&self, instance: &Instance, run: &str) -> HookObjectOwner {
         match owner(self.metadata, &instance.id) {
-            Owner::Ours if self.annotation(RUN) == Some(run) => Whose::ThisRun,
-            Owner::Ours | Owner::Nobody if self.is_hook() => Whose::Hook,
-            Owner::Ours => Whose::Ordinary,
+            Owner::Ours if self.annotation(RUN) == Some(run) => HookObjectOwner::ThisRun,
+            Owner::Ours | Owner::Nobody if self.is_hook() => HookObjectOwner::Hook,
+            Owner::Ours => HookObjectOwner::Ordinary,
             Owner::Nobody if helm::Release::of(self.metadata).is_some_and(|release| release.is(instance)) => {
-                Whose::Ordinary
+                HookObjectOwner::Ordinary
             }
-            Owner::Nobody | Owner::Design(_) => Whose::Others,
+            Owner::Nobody | Owner::Design(_) => HookObjectOwner::Others,
         }
     }
 }
@@ -197,22 +201,22 @@ mod tests {
 
         #[test]
         fn hook_loses_nothing_and_its_job_always_runs_anew(
-            kind in select(vec![Kind::Task, Kind::Data, Kind::Secret, Kind::Other]),
-            whose in select(vec![Whose::ThisRun, Whose::Hook, Whose::Ordinary, Whose::Others]),
+            kind in select(vec![HookKind::Task, HookKind::Data, HookKind::Secret, HookKind::Other]),
+            whose in select(vec![HookObjectOwner::ThisRun, HookObjectOwner::Hook, HookObjectOwner::Ordinary, HookObjectOwner::Others]),
             [deletes_before, is_kept, stands_in, spares_ordinary, is_repeated, takes_over, is_held] in any::<[bool; 7]>(),
         ) {
-            let facts = Facts { kind, deletes_before, is_kept, stands_in, spares_ordinary, is_repeated, takes_over };
+            let facts = HookDeletionFacts { kind, deletes_before, is_kept, stands_in, spares_ordinary, is_repeated, takes_over };
             let treated = treatment(facts, Some(Present { whose, is_held }));
-            if matches!(treated, Treatment::Apply | Treatment::Replace) {
-                prop_assert!(!is_held && whose != Whose::ThisRun && (whose != Whose::Others || takes_over));
-                prop_assert!(!(kind == Kind::Secret && is_repeated));
-                prop_assert!(!(whose == Whose::Ordinary && spares_ordinary));
+            if matches!(treated, HookTreatment::Apply | HookTreatment::Replace) {
+                prop_assert!(!is_held && whose != HookObjectOwner::ThisRun && (whose != HookObjectOwner::Others || takes_over));
+                prop_assert!(!(kind == HookKind::Secret && is_repeated));
+                prop_assert!(!(whose == HookObjectOwner::Ordinary && spares_ordinary));
             }
-            if kind != Kind::Task && (treated == Treatment::Replace || may_delete_after(facts, false, false)) {
-                prop_assert!(kind != Kind::Data && !is_kept && !stands_in);
+            if kind != HookKind::Task && (treated == HookTreatment::Replace || may_delete_after(facts, false, false)) {
+                prop_assert!(kind != HookKind::Data && !is_kept && !stands_in);
             }
-            if kind == Kind::Task && whose == Whose::Hook && !is_held {
-                prop_assert_eq!(treated, Treatment::Replace);
+            if kind == HookKind::Task && whose == HookObjectOwner::Hook && !is_held {
+                prop_assert_eq!(treated, HookTreatment::Replace);
             }
         }
     }

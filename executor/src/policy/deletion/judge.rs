@@ -5,9 +5,10 @@ use serde_json::Value;
 use switchyard_proto::v1::{Existing, KeepReason};
 
 use super::{
-    Contents, Decision, Exit, Facts, Kept, Live, Need, Plausible, Role, Stay, decide,
-    keep::{self, Occasion},
-    state::{Key, OnCluster, State, to_delete_later},
+    Contents, DeletionDecision, DeletionFacts, DependentObject, Exit, KeepDecision, Live, PlanRelation, Plausible,
+    Stay, decide,
+    keep::{self, DeletionTrigger},
+    state::{ClusterDeletionState, DeletionKey, DeletionState, to_delete_later},
 };
 use crate::{
     plan::{
@@ -24,15 +25,15 @@ use crate::{
 
 /// Asks for decisions about the object of a step on a cluster, or about objects without a step.
 #[derive(Clone, Copy)]
-pub(crate) struct Judge<'a> {
-    pub(crate) state: &'a State,
+pub(crate) struct DeletionJudge<'a> {
+    pub(crate) state: &'a DeletionState,
     pub(crate) at: ClusterIx,
     pub(crate) step: Option<StepIx>,
 }
 
 /// What an object means for the deletion of its Namespace or CRD.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Content {
+pub(crate) enum ContentClass {
     /// It is gone, or goes anyway.
     NoLoss,
     /// It is a left-over of the design and may be deleted with it.
@@ -44,7 +45,7 @@ pub(crate) enum Content {
     Remaining,
 }
 
-impl Judge<'_> {
+impl DeletionJudge<'_> {
     pub(crate) fn instance(&self) -> &Instance {
         &self.state.instance
     }
@@ -59,28 +60,28 @@ impl Judge<'_> {
         self.removes_all() && self.state.plan.options.delete_foreign
     }
 
-    fn occasion(&self) -> Occasion {
+    fn trigger(&self) -> DeletionTrigger {
         let undeploys = self.state.plan.undeploys();
-        Occasion { undeploys, is_dropped: !undeploys || self.step.is_none() }
+        DeletionTrigger { undeploys, is_dropped: !undeploys || self.step.is_none() }
     }
 
     /// Reports whether the live object has a keep annotation that applies, or is paused.
     pub(crate) fn is_asked_to_keep(&self, object: Live<'_>) -> bool {
-        object.keep(self.occasion()).is_some() || object.is_paused()
+        object.keep(self.trigger()).is_some() || object.is_paused()
     }
 
-    pub(crate) fn decide(&self, object: Live<'_>, contents: Option<&Contents>) -> Decision {
-        let State { plan, instance, .. } = self.state;
+    pub(crate) fn decide(&self, object: Live<'_>, contents: Option<&Contents>) -> DeletionDecision {
+        let DeletionState { plan, instance, .. } = self.state;
         let clusters = self.state.lock();
         let state = &clusters[self.at];
         let metadata = object.metadata;
         let role = match self.step.map(|step| &plan.steps[step]) {
-            Some(step) => Role::Planned {
-                keep: step.object_on(self.at).and_then(|planned| declared_keep(planned, self.occasion())),
+            Some(step) => PlanRelation::Planned {
+                keep: step.object_on(self.at).and_then(|planned| declared_keep(planned, self.trigger())),
                 by_adapter: step.first().adapter().is_some(),
                 shares: plan.options.existing == Existing::Share,
             },
-            None => Role::Dropped {
+            None => PlanRelation::Dropped {
                 is_current: state.current.contains(&metadata.uid),
                 may_be_copy: state.copies.contains(&metadata.namespace)
                     || self.state.planned_elsewhere(self.at, object).is_some(),
@@ -104,23 +105,27 @@ impl Judge<'_> {
             planned.is_some_and(|planned| Policy::of(&planned.manifest).is_create_only)
         };
         let same = &state.same;
-        let occasion = self.occasion();
+        let trigger = self.trigger();
         let keeps_objects = plan.options.keep_objects;
-        match decide(object, &Facts { instance, same, occasion, keeps_objects, role, unrecorded_user, need, contents })
-        {
+        match decide(
+            object,
+            &DeletionFacts { instance, same, trigger, keeps_objects, role, unrecorded_user, need, contents },
+        ) {
             // A deployment accepts such an object without adopting it.
-            Decision::Keep(kept) if kept.reason == KeepReason::NotOurs && is_create_only() => {
-                Decision::Keep(Kept { failure: None, ..kept })
+            DeletionDecision::Keep(kept) if kept.reason == KeepReason::NotOurs && is_create_only() => {
+                DeletionDecision::Keep(KeepDecision { failure: None, ..kept })
             }
             decision => decision,
         }
     }
 
-    fn need(&self, clusters: &Clusters<OnCluster>, object: Live<'_>) -> Option<Need> {
+    fn need(&self, clusters: &Clusters<ClusterDeletionState>, object: Live<'_>) -> Option<DependentObject> {
         let steps = &self.state.plan.steps;
         let is_own_right = self.state.own_rights.get().is_some_and(|own| own.include(object.to_remove()));
-        let roles =
-            [(may_serve_an_operator(object.api_version, object.kind), Key::Operators), (is_own_right, Key::OwnRights)];
+        let roles = [
+            (may_serve_an_operator(object.api_version, object.kind), DeletionKey::Operators),
+            (is_own_right, DeletionKey::OwnRights),
+        ];
         let roles = roles.into_iter().filter_map(|(has, key)| has.then_some(key));
         if self.step.is_some() && !self.state.plan.undeploys() {
             // The order of a rollback keeps what an object uses that was not reverted, and a recreated object is back at once.
@@ -129,18 +134,19 @@ impl Judge<'_> {
             return needs.max_by_key(|need| need.stay).cloned();
         }
         if let Some(by) = self.step.and_then(|step| self.state.withheld_by(clusters, step)) {
-            return Some(Need {
+            return Some(DependentObject {
                 by: format!("{}, which would not be removed", steps[by].component.name),
                 stay: Stay::Withheld,
             });
         }
         let (component, _) = object.component(&self.instance().id);
-        let dropped = self.step.is_none().then(|| Key::DroppedComponent(component.clone()));
-        let keys = object.keys().chain(dropped).chain(roles).chain([Key::Component(component)]);
+        let dropped = self.step.is_none().then(|| DeletionKey::DroppedComponent(component.clone()));
+        let keys = object.keys().chain(dropped).chain(roles).chain([DeletionKey::Component(component)]);
         let here = keys.filter_map(|key| clusters[self.at].needs.get(&key));
         let of_dependents = self.step.iter().flat_map(|&step| {
             steps[step].depends_on.iter().flat_map(move |&dependent| {
-                self.needing(step, dependent).filter_map(move |at| clusters[at].needs.get(&Key::After(dependent)))
+                self.needing(step, dependent)
+                    .filter_map(move |at| clusters[at].needs.get(&DeletionKey::After(dependent)))
             })
         });
         here.chain(of_dependents).max_by_key(|need| need.stay).cloned()
@@ -159,46 +165,52 @@ impl Judge<'_> {
     }
 
     /// Judges an object in the Namespace or CRD that is to be deleted.
-    pub(crate) fn content(&self, object: Live<'_>, deletes_foreign: bool) -> Content {
+    pub(crate) fn content(&self, object: Live<'_>, deletes_foreign: bool) -> ContentClass {
         let is_owned = !object.metadata.owner_references.is_empty();
-        let is_gone = |key: Key| self.state.lock()[self.at].gone.contains(&key);
+        let is_gone = |key: DeletionKey| self.state.lock()[self.at].gone.contains(&key);
         if object.keys().any(is_gone) || (is_owned && object.owners().all(is_gone)) {
-            return Content::NoLoss;
+            return ContentClass::NoLoss;
         }
         let step = self.state.step_of(self.at, object);
         if step.is_none() && object.is_record_of(self.instance()) {
-            return Content::NoLoss;
+            return ContentClass::NoLoss;
         }
         if step.is_none() && object.is_hook_of(self.instance()) {
             return match object.kind {
-                "Job" | "Pod" => Content::NoLoss,
-                _ if self.is_asked_to_keep(object) => Content::Kept,
-                _ if self.removes_all() || self.state.is_rolling_back() => Content::LeftOver,
-                _ => Content::Kept,
+                "Job" | "Pod" => ContentClass::NoLoss,
+                _ if self.is_asked_to_keep(object) => ContentClass::Kept,
+                _ if self.removes_all() || self.state.is_rolling_back() => ContentClass::LeftOver,
+                _ => ContentClass::Kept,
             };
         }
-        let had_its_turn =
-            self.step.zip(step).is_some_and(|(own, its)| self.state.plan.steps[own].before().any(|it| it == its));
+        let had_its_turn = self
+            .step
+            .zip(step)
+            .is_some_and(|(own, its)| self.state.plan.steps[own].before().any(|earlier_step| earlier_step == its));
         let foreign = match deletes_foreign {
-            false => Content::Foreign,
-            true if self.is_asked_to_keep(object) => Content::Kept,
-            true => Content::NoLoss,
+            false => ContentClass::Foreign,
+            true if self.is_asked_to_keep(object) => ContentClass::Kept,
+            true => ContentClass::NoLoss,
         };
-        match (Judge { step, ..*self }).decide(object, None) {
-            Decision::Delete(_) | Decision::ListContents
+        match (DeletionJudge { step, ..*self }).decide(object, None) {
+            DeletionDecision::Delete(_) | DeletionDecision::ListContents
                 if !self.removes_all() || had_its_turn || object.is_terminating() =>
             {
-                Content::Remaining
+                ContentClass::Remaining
             }
-            Decision::Delete(_) | Decision::ListContents => step.map_or(Content::LeftOver, |_| Content::NoLoss),
-            Decision::Leave(Exit::User(None), _) => foreign,
-            Decision::Leave(..) => Content::Kept,
-            Decision::Keep(Kept { reason, failure, .. }) => match reason {
+            DeletionDecision::Delete(_) | DeletionDecision::ListContents => {
+                step.map_or(ContentClass::LeftOver, |_| ContentClass::NoLoss)
+            }
+            DeletionDecision::Leave(Exit::User(None), _) => foreign,
+            DeletionDecision::Leave(..) => ContentClass::Kept,
+            DeletionDecision::Keep(KeepDecision { reason, failure, .. }) => match reason {
                 KeepReason::NotOurs | KeepReason::Copy | KeepReason::PossibleCopy | KeepReason::Shared => foreign,
-                _ if failure.is_some() || step.is_some_and(|it| self.state.lock()[self.at].failed.contains(&it)) => {
-                    Content::Remaining
+                _ if failure.is_some()
+                    || step.is_some_and(|step| self.state.lock()[self.at].failed.contains(&step)) =>
+                {
+                    ContentClass::Remaining
                 }
-                _ => Content::Kept,
+                _ => ContentClass::Kept,
             },
         }
     }
@@ -210,21 +222,25 @@ impl Judge<'_> {
     }
 
     /// Records what an object needs that a decision keeps. Objects that were not the instance's need nothing of it.
-    pub(crate) fn record(&self, object: Live<'_>, decision: &Decision) {
+    pub(crate) fn record(&self, object: Live<'_>, decision: &DeletionDecision) {
         let is_withheld = || self.step.is_some_and(|step| self.state.withheld_by(&self.state.lock(), step).is_some());
         match decision {
-            Decision::Delete(_) if kind::is_definition(object.api_version, object.kind) => {
+            DeletionDecision::Delete(_) if kind::is_crd(object.api_version, object.kind) => {
                 self.state.lock()[self.at].going.insert(object.metadata.name.clone());
             }
-            Decision::Leave(Exit::PassTo(_), _) => self.stays(object, Stay::Passed, "which another design uses"),
-            Decision::Keep(Kept { reason: KeepReason::KeepAnnotation, .. }) => {
+            DeletionDecision::Leave(Exit::PassTo(_), _) => {
+                self.stays(object, Stay::Passed, "which another design uses")
+            }
+            DeletionDecision::Keep(KeepDecision { reason: KeepReason::KeepAnnotation, .. }) => {
                 self.stays(object, Stay::Kept, "which has a keep annotation")
             }
-            Decision::Keep(Kept { reason: KeepReason::HelmRelease, .. }) => {
+            DeletionDecision::Keep(KeepDecision { reason: KeepReason::HelmRelease, .. }) => {
                 self.stays(object, Stay::Kept, "which a Helm release has too")
             }
-            Decision::Keep(Kept { reason: KeepReason::Paused, .. }) => self.paused(object),
-            Decision::Keep(Kept { reason: KeepReason::StillNeeded, failure: None, .. }) if !is_withheld() => {
+            DeletionDecision::Keep(KeepDecision { reason: KeepReason::Paused, .. }) => self.paused(object),
+            DeletionDecision::Keep(KeepDecision { reason: KeepReason::StillNeeded, failure: None, .. })
+                if !is_withheld() =>
+            {
                 self.stays(object, Stay::Kept, "which is kept");
             }
             _ => {}
@@ -246,7 +262,7 @@ impl Judge<'_> {
     pub(crate) fn not_pruned(&self, object: Live<'_>, has_its_crd: bool) {
         let why = "which an earlier version left; set `prune` to PRUNE_DELETE to remove both";
         if has_its_crd && !object.metadata.finalizers.is_empty() {
-            self.need_for(object, vec![Key::Operators], Stay::Failed, why);
+            self.need_for(object, vec![DeletionKey::Operators], Stay::Failed, why);
         }
         self.stays(object, Stay::Kept, why);
     }
@@ -256,31 +272,31 @@ impl Judge<'_> {
     }
 
     /// Records that an object needs these `keys`, and all that it uses.
-    fn need_for(&self, object: Live<'_>, mut keys: Vec<Key>, stay: Stay, why: &str) {
+    fn need_for(&self, object: Live<'_>, mut keys: Vec<DeletionKey>, stay: Stay, why: &str) {
         let uid = &object.metadata.uid;
         keys.extend(object.owners().chain(object.containers()));
-        keys.extend(may_have_pods(object.api_version, object.kind).then(|| Key::PodsOf(uid.clone())));
+        keys.extend(may_have_pods(object.api_version, object.kind).then(|| DeletionKey::PodsOf(uid.clone())));
         let listed = self.state.lock()[self.at].uses.get(uid).cloned();
         let planned = || Some(self.state.plan.relations(self.state.plan.steps[self.step?].object_on(self.at)?).uses);
-        keys.extend(listed.or_else(planned).into_iter().flatten().map(Key::Named));
+        keys.extend(listed.or_else(planned).into_iter().flatten().map(DeletionKey::Named));
         let depends_on = object.component(&self.instance().id).1.into_iter();
         match self.step {
             // The plan knows better than the annotation which of its steps the object depends on.
-            Some(step) => keys.extend(depends_on.map(Key::DroppedComponent).chain([Key::After(step)])),
-            None => keys.extend(depends_on.map(Key::Component)),
+            Some(step) => keys.extend(depends_on.map(DeletionKey::DroppedComponent).chain([DeletionKey::After(step)])),
+            None => keys.extend(depends_on.map(DeletionKey::Component)),
         }
-        let need = Need { by: format!("{}, {why}", object.label()), stay };
+        let need = DependentObject { by: format!("{}, {why}", object.label()), stay };
         self.state.note_needed(self.at, &keys, &need);
         self.state.lock()[self.at].need(keys, &need);
     }
 }
 
 /// Reports whether a planned object is a CRD that no run deletes, as are those in the `crds` folder of a chart.
-pub(crate) fn is_kept_crd(object: &plan::Direct) -> bool {
-    object.head.is_definition() && declared_keep(object, Occasion { undeploys: true, is_dropped: false }).is_some()
+pub(crate) fn is_kept_crd(object: &plan::DirectObject) -> bool {
+    object.head.is_crd() && declared_keep(object, DeletionTrigger { undeploys: true, is_dropped: false }).is_some()
 }
 
-fn declared_keep(object: &plan::Direct, occasion: Occasion) -> Option<String> {
+fn declared_keep(object: &plan::DirectObject, trigger: DeletionTrigger) -> Option<String> {
     #[derive(Deserialize)]
     struct Manifest {
         metadata: Value,
@@ -292,5 +308,5 @@ fn declared_keep(object: &plan::Direct, occasion: Occasion) -> Option<String> {
     let entries = ["annotations", "labels"].into_iter().filter_map(|map| metadata[map].as_object()).flatten();
     // No API server sees the manifest of an undeploy, so a value may be an unquoted `true` or `false`.
     let unquoted = |value: &Value| if *value == false { "false" } else { "true" };
-    keep::requested(entries.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or(unquoted(value)))), occasion)
+    keep::requested(entries.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or(unquoted(value)))), trigger)
 }

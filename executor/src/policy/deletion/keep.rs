@@ -13,7 +13,7 @@ const ARGO_CD: &str = "argocd.argoproj.io/sync-options";
 
 /// Why an object is to go. Both are true of a left-over in an undeploy.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Occasion {
+pub(crate) struct DeletionTrigger {
     /// The version that is wanted does not have the object: a prune, or a rollback.
     pub(crate) is_dropped: bool,
     /// The design is undeployed.
@@ -23,7 +23,7 @@ pub(crate) struct Occasion {
 /// Returns the first of these annotations and labels that asks to keep the object, as `key: value`.
 pub(crate) fn requested<'a>(
     mut entries: impl Iterator<Item = (&'a str, &'a str)>,
-    occasion: Occasion,
+    trigger: DeletionTrigger,
 ) -> Option<String> {
     entries.find_map(|(key, value)| {
         let is = |value: &str, wanted: &str| value.trim().eq_ignore_ascii_case(wanted);
@@ -32,8 +32,8 @@ pub(crate) fn requested<'a>(
             OURS => return (!is(value, "false")).then(|| OURS.to_owned()),
             ARGO_CD => {
                 // Nobody can confirm here, so an object that needs a confirmation stays.
-                let of_prune = ["Prune=false", "Prune=confirm"].into_iter().filter(|_| occasion.is_dropped);
-                let of_undeploy = ["Delete=false", "Delete=confirm"].into_iter().filter(|_| occasion.undeploys);
+                let of_prune = ["Prune=false", "Prune=confirm"].into_iter().filter(|_| trigger.is_dropped);
+                let of_undeploy = ["Delete=false", "Delete=confirm"].into_iter().filter(|_| trigger.undeploys);
                 of_prune.chain(of_undeploy).find(|wanted| value.split(',').any(|option| is(option, wanted)))?
             }
             _ => ALWAYS.iter().find(|(known, wanted)| *known == key && is(value, wanted))?.1,

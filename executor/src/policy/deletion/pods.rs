@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use super::{
-    Judge, Live, Need, Stay,
-    state::{Key, State},
+    DeletionJudge, DependentObject, Live, Stay,
+    state::{DeletionKey, DeletionState},
 };
 use crate::{
     plan::{
@@ -21,17 +21,17 @@ pub(crate) struct Staying {
     pub(crate) step: Option<StepIx>,
 }
 
-impl Judge<'_> {
+impl DeletionJudge<'_> {
     /// Judges a pod or one of its owners. Breaks with `None` if it is going, and continues if that is up to its own owners.
     pub(crate) fn staying(&self, object: Live<'_>) -> ControlFlow<Option<Staying>> {
-        let State { plan, instance, .. } = self.state;
+        let DeletionState { plan, instance, .. } = self.state;
         let step = self.state.step_of(self.at, object);
         let uid = || object.metadata.uid.clone();
         let state = &self.state.lock()[self.at];
         let is_left_out = plan.partial && step.is_none() && owner(object.metadata, &instance.id) == Owner::Ours;
-        if state.gone.contains(&Key::Uid(uid())) || (object.is_terminating() && object.kind != "Pod") {
+        if state.gone.contains(&DeletionKey::Uid(uid())) || (object.is_terminating() && object.kind != "Pod") {
             ControlFlow::Break(None)
-        } else if state.needs.contains_key(&Key::PodsOf(uid()))
+        } else if state.needs.contains_key(&DeletionKey::PodsOf(uid()))
             || (is_left_out && instance.has_applied(object.metadata))
         {
             ControlFlow::Break(Some(Staying { step: None }))
@@ -43,7 +43,7 @@ impl Judge<'_> {
     }
 }
 
-impl State {
+impl DeletionState {
     /// Reports whether an object that stays on a cluster can have pods, so that it is worth listing them.
     pub(crate) fn may_have_staying_pods(&self, at: ClusterIx) -> bool {
         let deploys_some = || self.plan.kinds_on(at).any(|(api_version, kind)| may_have_pods(api_version, kind));
@@ -55,13 +55,13 @@ impl State {
     /// Records that a pod, such as `shop/web-1`, uses an object.
     pub(crate) fn used_by_pod(&self, at: ClusterIx, name: Name, pod: &str) {
         let by = format!("pod {pod}, which has not ended; it can be deleted once no such pod is left");
-        self.lock()[at].by_pods.insert(name, Need { by, stay: Stay::Kept });
+        self.lock()[at].by_pods.insert(name, DependentObject { by, stay: Stay::Kept });
     }
 
     /// Records that it is not known whether pods use an object.
     pub(crate) fn pods_unknown(&self, at: ClusterIx, name: Name, why: &str) {
         let by = format!("any pod that uses it, and the pods could not be checked: {why}");
-        self.lock()[at].by_pods.insert(name, Need { by, stay: Stay::Failed });
+        self.lock()[at].by_pods.insert(name, DependentObject { by, stay: Stay::Failed });
     }
 
     /// Records that the credentials may not list pods. Unless the run has waited for a rollout, the pods that the plan's objects
@@ -73,7 +73,7 @@ impl State {
         {
             let by =
                 format!("the former pods of {user}, which the credentials may not list; the next prune deletes it");
-            state.by_pods.insert(name, Need { by, stay: Stay::Kept });
+            state.by_pods.insert(name, DependentObject { by, stay: Stay::Kept });
         }
     }
 }

@@ -3,8 +3,8 @@
 use switchyard_proto::{references::Kind, v1::KeepReason};
 
 use super::{
-    Kept, Need, Stay,
-    state::{Key, State},
+    DependentObject, KeepDecision, Stay,
+    state::{DeletionKey, DeletionState},
 };
 use crate::{
     plan::{
@@ -21,17 +21,20 @@ use crate::{
 /// By their stored numbers.
 const STAYS: [Stay; 5] = [Stay::Passed, Stay::Failed, Stay::Kept, Stay::Planned, Stay::Withheld];
 
-impl State {
+impl DeletionState {
     /// Restores what earlier owners have found, removed and kept, and records from now on what this one does.
     pub(crate) fn resume(&self, earlier: &ResumeState, recorder: Recorder) {
         for (at, fact) in &earlier.facts {
             let state = &mut self.lock()[*at];
-            state.gone.extend(fact.gone.iter().filter_map(Key::restored));
+            state.gone.extend(fact.gone.iter().filter_map(DeletionKey::restored));
             let stay = STAYS.get(fact.stay as usize).copied().unwrap_or(Stay::Kept);
-            state.need(fact.needed.iter().filter_map(Key::restored), &Need { by: fact.why.clone(), stay });
+            state.need(
+                fact.needed.iter().filter_map(DeletionKey::restored),
+                &DependentObject { by: fact.why.clone(), stay },
+            );
             if let Some(reason) = fact.hold {
                 let reason = KeepReason::try_from(reason).unwrap_or(KeepReason::RunIncomplete);
-                state.hold.get_or_insert(Kept::not_attempted(reason, &fact.why));
+                state.hold.get_or_insert(KeepDecision::not_attempted(reason, &fact.why));
             }
         }
         for (at, listed) in &earlier.listed {
@@ -49,21 +52,26 @@ impl State {
         self.recorder.get_or_init(|| recorder);
     }
 
-    pub(super) fn note_gone(&self, at: ClusterIx, keys: impl Iterator<Item = Key>) {
+    pub(super) fn note_gone(&self, at: ClusterIx, keys: impl Iterator<Item = DeletionKey>) {
         self.note(at, || Fact { gone: keys.map(|key| key.stored()).collect(), ..Fact::default() });
     }
 
-    pub(super) fn note_needed(&self, at: ClusterIx, keys: &[Key], Need { by, stay }: &Need) {
-        let stay = STAYS.iter().position(|it| it == stay).unwrap_or_default() as u32;
+    pub(super) fn note_needed(
+        &self,
+        at: ClusterIx,
+        keys: &[DeletionKey],
+        DependentObject { by, stay }: &DependentObject,
+    ) {
+        let stay = STAYS.iter().position(|listed| listed == stay).unwrap_or_default() as u32;
         self.note(at, || Fact {
-            needed: keys.iter().map(Key::stored).collect(),
+            needed: keys.iter().map(DeletionKey::stored).collect(),
             stay,
             why: by.clone(),
             ..Fact::default()
         });
     }
 
-    pub(super) fn note_hold(&self, at: ClusterIx, why: &Kept) {
+    pub(super) fn note_hold(&self, at: ClusterIx, why: &KeepDecision) {
         self.note(at, || Fact { hold: Some(why.reason.into()), why: why.message.clone(), ..Fact::default() });
     }
 
@@ -74,8 +82,8 @@ impl State {
     }
 }
 
-impl Key {
-    fn stored(&self) -> checkpoint::Key {
+impl DeletionKey {
+    fn stored(&self) -> checkpoint::CheckpointKey {
         let (kind, name, namespace) = match self.clone() {
             Self::Uid(uid) => (1, uid, None),
             Self::Namespace(name) => (2, name, None),
@@ -89,10 +97,10 @@ impl Key {
             Self::Operators => (10, String::new(), None),
             Self::OwnRights => (11, String::new(), None),
         };
-        checkpoint::Key { kind, name, namespace: namespace.unwrap_or_default() }
+        checkpoint::CheckpointKey { kind, name, namespace: namespace.unwrap_or_default() }
     }
 
-    fn restored(key: &checkpoint::Key) -> Option<Self> {
+    fn restored(key: &checkpoint::CheckpointKey) -> Option<Self> {
         let name = key.name.clone();
         Some(match key.kind {
             1 => Self::Uid(name),

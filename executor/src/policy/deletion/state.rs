@@ -11,8 +11,8 @@ use std::{
 use switchyard_proto::v1::KeepReason;
 
 use super::{
-    Kept, Live, Need, Stay,
-    copies::{self, Found},
+    DependentObject, KeepDecision, Live, Stay,
+    copies::{self, ExistingObject},
 };
 use crate::{
     plan::{
@@ -29,10 +29,10 @@ use crate::{
 };
 
 /// The state of a run, as far as deletions depend on it.
-pub(crate) struct State {
+pub(crate) struct DeletionState {
     pub(super) plan: Arc<Plan>,
     pub(crate) instance: Instance,
-    clusters: Mutex<Clusters<OnCluster>>,
+    clusters: Mutex<Clusters<ClusterDeletionState>>,
     /// Steps by the name of their object and by their id. Most runs never need it.
     steps: OnceLock<HashMap<String, Vec<StepIx>>>,
     pub(super) recorder: OnceLock<Recorder>,
@@ -42,15 +42,15 @@ pub(crate) struct State {
 }
 
 #[derive(Default)]
-pub(super) struct OnCluster {
-    pub(super) needs: HashMap<Key, Need>,
+pub(super) struct ClusterDeletionState {
+    pub(super) needs: HashMap<DeletionKey, DependentObject>,
     /// What each listed object uses that may be deleted, by its uid.
     pub(super) uses: HashMap<String, Vec<Name>>,
     /// What pods use. Unlike `needs`, this is looked up when it is asked for, and again by the run's next owner.
-    pub(super) by_pods: HashMap<Name, Need>,
+    pub(super) by_pods: HashMap<Name, DependentObject>,
     /// What the plan's objects used before the run, each with one of its users.
     pub(super) used_before: HashMap<Name, String>,
-    /// Whether `needs` has a [`Key::PodsOf`].
+    /// Whether `needs` has a [`DeletionKey::PodsOf`].
     pub(super) keeps_pods: bool,
     /// Whether the plan has an object here that can have pods.
     pub(super) deploys_pods: OnceLock<bool>,
@@ -59,7 +59,7 @@ pub(super) struct OnCluster {
     /// Other default namespaces with which this same deployment was made.
     pub(super) same: BTreeSet<String>,
     /// Objects that were removed.
-    pub(super) gone: HashSet<Key>,
+    pub(super) gone: HashSet<DeletionKey>,
     /// Uids of the objects that were applied or found unchanged.
     pub(super) current: HashSet<String>,
     /// In a dry run: steps that would fail or be withheld.
@@ -72,12 +72,12 @@ pub(super) struct OnCluster {
     pub(super) untracked_deployment: Option<String>,
     /// The same for one whose objects have it.
     pub(super) tracked_deployment: Option<String>,
-    pub(super) hold: Option<Kept>,
+    pub(super) hold: Option<KeepDecision>,
 }
 
 /// A way to refer to an object.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Key {
+pub(super) enum DeletionKey {
     Uid(String),
     Namespace(String),
     Crd(String),
@@ -95,9 +95,9 @@ pub(super) enum Key {
     After(StepIx),
 }
 
-impl State {
+impl DeletionState {
     pub(crate) fn new(plan: Arc<Plan>) -> Self {
-        let clusters = Mutex::new(plan.clusters.iter().map(|_| OnCluster::default()).collect());
+        let clusters = Mutex::new(plan.clusters.iter().map(|_| ClusterDeletionState::default()).collect());
         Self {
             instance: Instance::of(&plan),
             plan,
@@ -118,7 +118,7 @@ impl State {
         self.is_rolling_back.load(Ordering::Relaxed)
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Clusters<OnCluster>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Clusters<ClusterDeletionState>> {
         self.clusters.lock().expect("nothing panics while it holds the lock")
     }
 
@@ -134,11 +134,11 @@ impl State {
                 continue;
             }
             match Tracking::on(object.metadata) {
-                Some(it)
-                    if it.object == object.address()
-                        && !it.default_namespaces.contains(&instance.default_namespace) =>
+                Some(tracking)
+                    if tracking.object == object.address()
+                        && !tracking.default_namespaces.contains(&instance.default_namespace) =>
                 {
-                    state.tracked_deployment = Some(it.namespaces());
+                    state.tracked_deployment = Some(tracking.namespaces());
                 }
                 None if let Some(planned) = self.planned_elsewhere(at, object) => {
                     state.copies.insert(namespace.clone());
@@ -152,7 +152,7 @@ impl State {
     }
 
     /// Records which other default namespaces stand for the run's own deployment. `planned` are the namespaces of the plan's objects.
-    pub(crate) fn compare_copies(&self, at: ClusterIx, planned: &HashSet<&str>, found: &[Found<'_>]) {
+    pub(crate) fn compare_copies(&self, at: ClusterIx, planned: &HashSet<&str>, found: &[ExistingObject<'_>]) {
         self.lock()[at].same = copies::same_deployments(&self.instance.default_namespace, planned, found);
     }
 
@@ -169,9 +169,10 @@ impl State {
         let state = &mut self.lock()[at];
         let label = object.label();
         if is_held || object.kind == "PersistentVolumeClaim" {
-            let pods = may_have_pods(object.api_version, object.kind).then(|| Key::PodsOf(object.metadata.uid.clone()));
-            let need = Need { by: format!("{label}, which stays as it is"), stay: Stay::Planned };
-            state.need(uses.into_iter().map(Key::Named).chain(pods), &need);
+            let pods = may_have_pods(object.api_version, object.kind)
+                .then(|| DeletionKey::PodsOf(object.metadata.uid.clone()));
+            let need = DependentObject { by: format!("{label}, which stays as it is"), stay: Stay::Planned };
+            state.need(uses.into_iter().map(DeletionKey::Named).chain(pods), &need);
         } else {
             state.used_before.extend(uses.into_iter().map(|name| (name, label.clone())));
         }
@@ -179,16 +180,16 @@ impl State {
 
     /// Records that the object of a step is still there although an undeploy or a rollback was to delete it. `kept` is why, if the
     /// decision said so. What is not the design's needs nothing of it.
-    pub(crate) fn not_removed(&self, at: ClusterIx, step: StepIx, kept: Option<&Kept>) {
+    pub(crate) fn not_removed(&self, at: ClusterIx, step: StepIx, kept: Option<&KeepDecision>) {
         let is_foreign = kept.is_some_and(|kept| matches!(kept.reason, KeepReason::NotOurs | KeepReason::Copy));
         if is_foreign {
             return;
         }
         let Some(object) = self.plan.steps[step].object_on(at) else { return };
-        let uses = self.plan.relations(object).uses.into_iter().map(Key::Named);
+        let uses = self.plan.relations(object).uses.into_iter().map(DeletionKey::Named);
         let keys: Vec<_> = uses.chain(to_delete_later(&object.head.api_version)).collect();
         let by = format!("{} {}, which is not gone", object.head.kind, object.head.metadata.name);
-        let need = Need { by, stay: Stay::Failed };
+        let need = DependentObject { by, stay: Stay::Failed };
         self.note_needed(at, &keys, &need);
         self.lock()[at].need(keys, &need);
     }
@@ -196,20 +197,23 @@ impl State {
     /// Reports whether the run has deleted the CRD with this name, or is doing so.
     pub(crate) fn deletes_crd(&self, at: ClusterIx, name: &str) -> bool {
         let state = &self.lock()[at];
-        state.going.contains(name) || state.gone.contains(&Key::Crd(name.to_owned()))
+        state.going.contains(name) || state.gone.contains(&DeletionKey::Crd(name.to_owned()))
     }
 
     /// Records what an object that the plan deploys needs. `namespace` is empty if its kind is cluster-scoped.
-    pub(crate) fn deploys(&self, at: ClusterIx, object: &plan::Direct, plural: &str, namespace: &str) {
+    pub(crate) fn deploys(&self, at: ClusterIx, object: &plan::DirectObject, plural: &str, namespace: &str) {
         let by = format!("{}, which the plan deploys", label(plural, namespace, &object.head.metadata.name));
-        let uses = self.plan.relations(object).uses.into_iter().map(Key::Named);
+        let uses = self.plan.relations(object).uses.into_iter().map(DeletionKey::Named);
         let keys = containers(&object.head.api_version, plural, namespace).into_iter().chain(uses);
-        self.lock()[at].need(keys, &Need { by, stay: Stay::Planned });
+        self.lock()[at].need(keys, &DependentObject { by, stay: Stay::Planned });
     }
 
     /// Records the owners of an object that the plan deploys. The garbage collector would delete it with them.
     pub(crate) fn deploys_owned(&self, at: ClusterIx, object: Live<'_>) {
-        let need = Need { by: format!("{}, which it owns and the plan deploys", object.label()), stay: Stay::Planned };
+        let need = DependentObject {
+            by: format!("{}, which it owns and the plan deploys", object.label()),
+            stay: Stay::Planned,
+        };
         self.lock()[at].need(object.owners(), &need);
     }
 
@@ -238,13 +242,13 @@ impl State {
         self.lock().iter().any(|state| !state.failed.is_empty())
     }
 
-    pub(super) fn withheld_by(&self, clusters: &Clusters<OnCluster>, step: StepIx) -> Option<StepIx> {
+    pub(super) fn withheld_by(&self, clusters: &Clusters<ClusterDeletionState>, step: StepIx) -> Option<StepIx> {
         let mut before = self.plan.steps[step].depends_on.iter().copied();
         before.find(|before| clusters.iter().any(|state| state.failed.contains(before)))
     }
 
     /// Prunes nothing more on a cluster. The first reason counts.
-    pub(crate) fn hold(&self, at: ClusterIx, why: Kept) {
+    pub(crate) fn hold(&self, at: ClusterIx, why: KeepDecision) {
         self.lock()[at].hold.get_or_insert_with(|| {
             self.note_hold(at, &why);
             why
@@ -258,7 +262,7 @@ impl State {
 
     /// Reports whether the object of a step stays on a cluster, with what it needs.
     pub(crate) fn stays(&self, step: StepIx, at: ClusterIx) -> bool {
-        self.lock()[at].needs.contains_key(&Key::After(step))
+        self.lock()[at].needs.contains_key(&DeletionKey::After(step))
     }
 
     /// Reports whether an object went with its Namespace or CRD.
@@ -273,7 +277,7 @@ impl State {
         at: ClusterIx,
         object: Live<'a>,
         key: &str,
-    ) -> impl Iterator<Item = (StepIx, &'a plan::Direct)> + use<'a> {
+    ) -> impl Iterator<Item = (StepIx, &'a plan::DirectObject)> + use<'a> {
         let steps = self.steps.get_or_init(|| {
             let mut steps = HashMap::<String, Vec<StepIx>>::new();
             for (ix, step) in self.plan.steps.iter_enumerated() {
@@ -290,14 +294,16 @@ impl State {
             .into_iter()
             .flatten()
             .filter_map(move |&ix| Some((ix, self.plan.work_for(&self.plan.steps[ix], at)?.object()?)));
-        found.filter(move |(_, it)| it.head.kind == object.kind && it.head.group() == group(object.api_version))
+        found.filter(move |(_, planned)| {
+            planned.head.kind == object.kind && planned.head.group() == group(object.api_version)
+        })
     }
 
     /// Returns the step that has this object on a cluster.
     pub(crate) fn step_of(&self, at: ClusterIx, object: Live<'_>) -> Option<StepIx> {
         let namespace = &object.metadata.namespace;
         let name = &object.metadata.name;
-        let is_same = |planned: &plan::Direct| {
+        let is_same = |planned: &plan::DirectObject| {
             planned.head.metadata.name == *name
                 && (namespace.is_empty() || self.plan.namespace_of(planned) == namespace)
         };
@@ -316,10 +322,10 @@ impl State {
     }
 }
 
-impl OnCluster {
-    pub(super) fn need(&mut self, keys: impl IntoIterator<Item = Key>, need: &Need) {
+impl ClusterDeletionState {
+    pub(super) fn need(&mut self, keys: impl IntoIterator<Item = DeletionKey>, need: &DependentObject) {
         for key in keys {
-            self.keeps_pods |= matches!(key, Key::PodsOf(_));
+            self.keeps_pods |= matches!(key, DeletionKey::PodsOf(_));
             if self.needs.get(&key).is_none_or(|known| known.stay < need.stay) {
                 self.needs.insert(key, need.clone());
             }
@@ -328,9 +334,9 @@ impl OnCluster {
 }
 
 impl<'a> Live<'a> {
-    pub(crate) fn to_remove(self) -> removal::Object<'a> {
+    pub(crate) fn to_remove(self) -> removal::RemovalTarget<'a> {
         let Self { api_version, kind, metadata, .. } = self;
-        removal::Object { api_version, kind, namespace: &metadata.namespace, name: &metadata.name }
+        removal::RemovalTarget { api_version, kind, namespace: &metadata.namespace, name: &metadata.name }
     }
 
     /// Returns the name for messages, such as `configmaps shop/settings`.
@@ -344,22 +350,22 @@ impl<'a> Live<'a> {
     }
 
     /// Returns the keys by which Kubernetes objects refer to this one.
-    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = DeletionKey> {
         let name = || self.metadata.name.clone();
         let by_name = match (self.api_version, self.kind) {
-            (version, kind) if kind::is_namespace(version, kind) => Some(Key::Namespace(name())),
-            (version, kind) if kind::is_definition(version, kind) => Some(Key::Crd(name())),
-            _ => self.name().map(Key::Named),
+            (version, kind) if kind::is_namespace(version, kind) => Some(DeletionKey::Namespace(name())),
+            (version, kind) if kind::is_crd(version, kind) => Some(DeletionKey::Crd(name())),
+            _ => self.name().map(DeletionKey::Named),
         };
-        by_name.into_iter().chain([Key::Uid(self.metadata.uid.clone())])
+        by_name.into_iter().chain([DeletionKey::Uid(self.metadata.uid.clone())])
     }
 
-    pub(super) fn containers(&self) -> [Key; 2] {
+    pub(super) fn containers(&self) -> [DeletionKey; 2] {
         containers(self.api_version, self.plural, &self.metadata.namespace)
     }
 
-    pub(super) fn owners(&self) -> impl Iterator<Item = Key> {
-        self.metadata.owner_references.iter().map(|owner| Key::Uid(owner.uid.clone()))
+    pub(super) fn owners(&self) -> impl Iterator<Item = DeletionKey> {
+        self.metadata.owner_references.iter().map(|owner| DeletionKey::Uid(owner.uid.clone()))
     }
 }
 
@@ -368,11 +374,11 @@ fn label(plural: &str, namespace: &str, name: &str) -> String {
 }
 
 /// Returns the Namespace and the CRD of an object, which need not exist.
-fn containers(api_version: &str, plural: &str, namespace: &str) -> [Key; 2] {
-    [Key::Namespace(namespace.to_owned()), Key::Crd(format!("{plural}.{}", group(api_version)))]
+fn containers(api_version: &str, plural: &str, namespace: &str) -> [DeletionKey; 2] {
+    [DeletionKey::Namespace(namespace.to_owned()), DeletionKey::Crd(format!("{plural}.{}", group(api_version)))]
 }
 
 /// Returns what a later run needs in order to delete an object of this API version.
-pub(super) fn to_delete_later(api_version: &str) -> impl Iterator<Item = Key> + use<> {
-    is_custom(api_version).then_some(Key::Operators).into_iter().chain([Key::OwnRights])
+pub(super) fn to_delete_later(api_version: &str) -> impl Iterator<Item = DeletionKey> + use<> {
+    is_custom(api_version).then_some(DeletionKey::Operators).into_iter().chain([DeletionKey::OwnRights])
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::objects::Object;
+use super::objects::RecordedObject;
 use crate::{plan::Work, policy::proof::DESIGN_VERSION};
 
 /// The digest of each component that its adapter has acknowledged, by kind, namespace and name.
@@ -16,9 +16,9 @@ pub(crate) struct Acknowledged(BTreeMap<String, String>);
 
 /// What a run has learnt of one component: its key, and its digest unless it has to be forgotten.
 #[derive(Clone, Debug)]
-pub(crate) struct Call(String, Option<String>);
+pub(crate) struct ComponentAcknowledgement(String, Option<String>);
 
-impl Call {
+impl ComponentAcknowledgement {
     /// Returns `None` if the work is not that of an adapter with an object.
     pub(crate) fn of(work: &Work, is_acknowledged: bool) -> Option<Self> {
         let object = work.adapter()?.object.as_ref()?;
@@ -36,18 +36,18 @@ impl Acknowledged {
         self.0.is_empty()
     }
 
-    pub(crate) fn has(&self, Object { kind, namespace, name, .. }: &Object) -> bool {
+    pub(crate) fn has(&self, RecordedObject { kind, namespace, name, .. }: &RecordedObject) -> bool {
         self.0.contains_key(&key(kind, namespace, name))
     }
 
     /// Reports whether the adapter has acknowledged the component as a step has it; `None` if it has not in any form.
     pub(crate) fn is_as_planned(&self, work: &Work) -> Option<bool> {
-        let Call(key, digest) = Call::of(work, true)?;
+        let ComponentAcknowledgement(key, digest) = ComponentAcknowledgement::of(work, true)?;
         Some(Some(self.0.get(&key)?) == digest.as_ref())
     }
 
-    pub(crate) fn note(&mut self, calls: impl IntoIterator<Item = Call>) {
-        for Call(key, digest) in calls {
+    pub(crate) fn note(&mut self, calls: impl IntoIterator<Item = ComponentAcknowledgement>) {
+        for ComponentAcknowledgement(key, digest) in calls {
             match digest {
                 Some(digest) => self.0.insert(key, digest),
                 None => self.0.remove(&key),

@@ -46,20 +46,21 @@ impl Deployment {
     pub(crate) fn has(&self, metadata: &Metadata, address: &str) -> bool {
         let is_own = |tracking: &Tracking| {
             self.namespace.is_empty()
-                || self.default_namespaces.iter().any(|it| tracking.default_namespaces.contains(it))
+                || self.default_namespaces.iter().any(|namespace| tracking.default_namespaces.contains(namespace))
         };
-        Tracking::on(metadata).is_none_or(|it| it.names(&self.design, address) && is_own(&it))
+        Tracking::on(metadata).is_none_or(|tracking| tracking.names(&self.design, address) && is_own(&tracking))
     }
 }
 
 /// Returns who owns fields of an object that no design owns, and the paths of these fields; the latest write first.
 pub(crate) fn foreign_changes(object: &Value) -> Vec<(FieldOwner, Vec<String>)> {
     let entries = || managed_fields::entries(object);
-    let ours: Vec<_> = entries().filter(|it| is_of_a_design(it.manager)).filter_map(|it| it.fields()).collect();
-    let others = entries().filter(|it| !is_of_a_design(it.manager) && !it.is_of_status());
+    let ours: Vec<_> =
+        entries().filter(|entry| is_of_a_design(entry.manager)).filter_map(|entry| entry.fields()).collect();
+    let others = entries().filter(|entry| !is_of_a_design(entry.manager) && !entry.is_of_status());
     // All fields of an object that an adapter has written are another manager's.
-    let others = others.filter(|it| !ours.is_empty() && !OF_KUBERNETES.contains(&it.manager));
-    let change = |entry: managed_fields::Entry<'_>| {
+    let others = others.filter(|entry| !ours.is_empty() && !OF_KUBERNETES.contains(&entry.manager));
+    let change = |entry: managed_fields::ManagedFieldsEntry<'_>| {
         let mut paths = Vec::new();
         leaves(&set::sole(entry.fields()?, &ours), &mut Vec::new(), &mut paths);
         let [manager, operation, subresource, time] =

@@ -15,10 +15,10 @@ const MOST_UNPACKED: usize = 8 * 1024 * 1024;
 /// A list of objects as JSON, compressed with zstd, in base64.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Objects(String);
+pub(crate) struct CompressedObjectList(String);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Object {
+pub(crate) struct RecordedObject {
     pub(crate) kind: String,
     pub(crate) api_version: String,
     /// Empty if the manifest names none.
@@ -30,8 +30,8 @@ pub(crate) struct Object {
 }
 
 /// Returns the objects that a plan has on a cluster, without its hooks.
-pub(crate) fn of_plan(plan: &Plan, at: ClusterIx) -> BTreeSet<Object> {
-    let objects = plan.objects_on(at).map(|object| Object {
+pub(crate) fn of_plan(plan: &Plan, at: ClusterIx) -> BTreeSet<RecordedObject> {
+    let objects = plan.objects_on(at).map(|object| RecordedObject {
         kind: object.head.kind.clone(),
         api_version: object.head.api_version.clone(),
         namespace: object.head.metadata.namespace.clone().unwrap_or_default(),
@@ -41,15 +41,15 @@ pub(crate) fn of_plan(plan: &Plan, at: ClusterIx) -> BTreeSet<Object> {
     objects.collect()
 }
 
-impl Objects {
+impl CompressedObjectList {
     /// Returns `None` if there are too many.
-    pub(crate) fn pack<'a>(objects: impl IntoIterator<Item = &'a Object>) -> Option<Self> {
+    pub(crate) fn pack<'a>(objects: impl IntoIterator<Item = &'a RecordedObject>) -> Option<Self> {
         let json = serde_json::to_vec(&Vec::from_iter(objects)).ok().filter(|json| json.len() <= MOST_UNPACKED)?;
-        Some(Self(STANDARD.encode(zstd::bulk::compress(&json, 1).ok()?))).filter(|it| it.0.len() <= MOST_PACKED)
+        Some(Self(STANDARD.encode(zstd::bulk::compress(&json, 1).ok()?))).filter(|packed| packed.0.len() <= MOST_PACKED)
     }
 
     /// Returns `None` if the list is damaged.
-    pub(crate) fn unpack(&self) -> Option<BTreeSet<Object>> {
+    pub(crate) fn unpack(&self) -> Option<BTreeSet<RecordedObject>> {
         serde_json::from_slice(&zstd::bulk::decompress(&STANDARD.decode(&self.0).ok()?, MOST_UNPACKED).ok()?).ok()
     }
 }

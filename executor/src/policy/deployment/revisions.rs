@@ -31,13 +31,13 @@ pub(crate) struct Revision {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unverified: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) source: Option<Source>,
+    pub(crate) source: Option<StoredRevisionSource>,
 }
 
 /// What the plan of a revision was made from. It has Secrets of its own, since other values may give the same objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Source {
+pub(crate) struct StoredRevisionSource {
     pub(crate) digest: String,
     pub(crate) namespace: String,
     pub(crate) parts: u32,
@@ -48,26 +48,26 @@ pub(crate) struct Source {
 
 /// The Secrets that hold the steps of a revision, or its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place<'a> {
+pub(crate) struct RevisionLocation<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) digest: &'a str,
     pub(crate) parts: u32,
 }
 
-impl Source {
+impl StoredRevisionSource {
     /// Takes the encoded source. The digest is short, since a Lease has one for each revision.
     pub(crate) fn digest_of(encoded: &[u8]) -> String {
         hex::encode(&Sha256::digest(encoded)[..16])
     }
 
-    pub(crate) fn place(&self) -> Place<'_> {
-        Place { namespace: &self.namespace, digest: &self.digest, parts: self.parts }
+    pub(crate) fn place(&self) -> RevisionLocation<'_> {
+        RevisionLocation { namespace: &self.namespace, digest: &self.digest, parts: self.parts }
     }
 }
 
-impl Place<'_> {
+impl RevisionLocation<'_> {
     /// The number of Secrets does not count, since another release may compress differently.
-    pub(crate) fn is_same(self, other: Place<'_>) -> bool {
+    pub(crate) fn is_same(self, other: RevisionLocation<'_>) -> bool {
         (self.digest, self.namespace) == (other.digest, other.namespace)
     }
 }
@@ -78,19 +78,19 @@ impl Revision {
     }
 
     /// Returns the place of its steps.
-    pub(crate) fn place(&self) -> Place<'_> {
-        Place { namespace: &self.namespace, digest: &self.digest, parts: self.parts }
+    pub(crate) fn place(&self) -> RevisionLocation<'_> {
+        RevisionLocation { namespace: &self.namespace, digest: &self.digest, parts: self.parts }
     }
 
-    pub(crate) fn places(&self) -> impl Iterator<Item = Place<'_>> {
-        [self.place()].into_iter().chain(self.source.as_ref().map(Source::place))
+    pub(crate) fn places(&self) -> impl Iterator<Item = RevisionLocation<'_>> {
+        [self.place()].into_iter().chain(self.source.as_ref().map(StoredRevisionSource::place))
     }
 }
 
 impl Deployment {
     /// Returns the revision that a plan with this digest repeats: the one that was last applied, or the newest.
     pub(crate) fn repeated(&self, digest: &str) -> Option<&Revision> {
-        self.applied().into_iter().chain(self.revisions.last()).find(|it| it.digest == digest)
+        self.applied().into_iter().chain(self.revisions.last()).find(|revision| revision.digest == digest)
     }
 
     /// Returns a revision that deploys the same as a plan with these digests, in another order.
@@ -102,11 +102,11 @@ impl Deployment {
     }
 
     pub(crate) fn applied(&self) -> Option<&Revision> {
-        self.revisions.iter().find(|it| it.number == self.revision)
+        self.revisions.iter().find(|revision| revision.number == self.revision)
     }
 
     /// Returns the record without the revisions and sources whose Secrets are gone, as after the deletion of their namespace.
-    pub(crate) fn without_lost(&self, is_lost: impl Fn(Place<'_>) -> bool) -> Self {
+    pub(crate) fn without_lost(&self, is_lost: impl Fn(RevisionLocation<'_>) -> bool) -> Self {
         let mut next = self.clone();
         next.revisions.retain(|revision| !is_lost(revision.place()));
         for revision in &mut next.revisions {
@@ -140,17 +140,19 @@ impl Deployment {
         if let Some(target) = self.revisions.iter().find(|revision| Some(revision.number) == self.rollback_target) {
             return Some(target);
         }
-        let unwanted = self.applied().filter(|it| it.number == self.attempted);
-        self.revisions.iter().rfind(|it| it.is_good() && unwanted.is_none_or(|unwanted| unwanted.digest != it.digest))
+        let unwanted = self.applied().filter(|applied| applied.number == self.attempted);
+        self.revisions
+            .iter()
+            .rfind(|revision| revision.is_good() && unwanted.is_none_or(|unwanted| unwanted.digest != revision.digest))
     }
 }
 
 /// Notes a run of a revision, and returns its number. A new one gets at least the number that it comes with.
 pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
     revision.is_unverified &= revision.state == State::Deployed;
-    let repeated = deployment.repeated(&revision.digest).map(|it| it.number);
+    let repeated = deployment.repeated(&revision.digest).map(|earlier| earlier.number);
     let all = &mut deployment.revisions;
-    if let Some(known) = all.iter_mut().find(|it| Some(it.number) == repeated) {
+    if let Some(known) = all.iter_mut().find(|recorded| Some(recorded.number) == repeated) {
         // A revision keeps the best result of its runs.
         if known.state != State::Deployed {
             known.state = revision.state;
@@ -181,14 +183,19 @@ pub(super) fn limit(
     most: usize,
 ) {
     while all.len() > most {
-        let needed = [all.last(), all.iter().rfind(|it| it.is_good())].map(|it| it.map_or(0, |it| it.number));
+        let needed = [all.last(), all.iter().rfind(|revision| revision.is_good())]
+            .map(|revision| revision.map_or(0, |revision| revision.number));
         let is_needed = |number| number == *applied || needed.contains(&number) || Some(number) == *rollback_target;
         let mut spare = all.iter().filter(|revision| !is_needed(revision.number));
-        let is_repeated = |it: &&Revision| {
-            let replaces = |later: &Revision| later.digest == it.digest && (later.is_good() || !it.is_good());
-            all.iter().any(|later| later.number > it.number && replaces(later))
+        let is_repeated = |revision: &&Revision| {
+            let replaces =
+                |later: &Revision| later.digest == revision.digest && (later.is_good() || !revision.is_good());
+            all.iter().any(|later| later.number > revision.number && replaces(later))
         };
-        let Some(number) = spare.clone().find(is_repeated).or_else(|| spare.next()).map(|it| it.number) else { return };
-        all.retain(|it| it.number != number);
+        let Some(number) = spare.clone().find(is_repeated).or_else(|| spare.next()).map(|revision| revision.number)
+        else {
+            return;
+        };
+        all.retain(|revision| revision.number != number);
     }
 }

@@ -1,7 +1,7 @@
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
 use serde_json::json;
 
-use super::{objects::Object, *};
+use super::{objects::RecordedObject, *};
 
 fn run(default: &str, namespace: &str, plan: &str) -> Deployment {
     Deployment {
@@ -15,8 +15,8 @@ fn run(default: &str, namespace: &str, plan: &str) -> Deployment {
     }
 }
 
-fn object(name: &str) -> Object {
-    Object {
+fn object(name: &str) -> RecordedObject {
+    RecordedObject {
         kind: "ConfigMap".into(),
         api_version: "v1".into(),
         namespace: "a".into(),
@@ -27,7 +27,13 @@ fn object(name: &str) -> Object {
 
 fn deploy(former: Option<&Deployment>, plan: &str, state: State, history_max: usize) -> Deployment {
     let revision = Some(Revision { digest: plan.into(), ..Revision::default() });
-    let end = End { state, revision, history_max, objects: [object(plan)].into(), ..End::default() };
+    let end = DeploymentResult {
+        state,
+        revision,
+        history_max,
+        objects: [object(plan)].into(),
+        ..DeploymentResult::default()
+    };
     run("a", "a", plan).after(former, &end).unwrap()
 }
 
@@ -47,14 +53,14 @@ fn rollback_goes_to_the_last_good_revision() {
         (&[("a", Deployed), ("b", Deployed), ("c", RolledBack), ("b", Deployed)], Some(1)),
         (&[("a", Deployed), ("b", PartlyChanged), ("a", Deployed)], None),
     ] {
-        assert_eq!(history(runs).last_good().map(|it| it.number), wanted, "{runs:?}");
+        assert_eq!(history(runs).last_good().map(|revision| revision.number), wanted, "{runs:?}");
     }
 }
 
 /// Deploys as a rollout does before a soak. The run has the name of the plan.
 fn deploy_unverified(former: &Deployment, plan: &str, state: State) -> Deployment {
     let revision = Some(Revision { digest: plan.into(), is_unverified: true, ..Revision::default() });
-    let end = End { state, revision, history_max: 2, ..End::default() };
+    let end = DeploymentResult { state, revision, history_max: 2, ..DeploymentResult::default() };
     Deployment { run: plan.into(), ..run("a", "a", plan) }.after(Some(former), &end).unwrap()
 }
 
@@ -103,22 +109,24 @@ fn copies_are_told_apart_and_one_deployment_is_found_from_any_context() {
 fn undeploy_removes_the_record_only_if_nothing_of_it_stays() {
     let former = history(&[("a", State::Deployed)]);
     let undeploy = |default: &str, partial, left| {
-        let end = End {
+        let end = DeploymentResult {
             undeploys: true,
             state: State::Undeployed,
             partial,
             left,
             objects: [object("a")].into(),
-            ..End::default()
+            ..DeploymentResult::default()
         };
-        run(default, "a", "").after(Some(&former), &end).map(|it| (it.state, it.revision, it.revisions.len()))
+        run(default, "a", "")
+            .after(Some(&former), &end)
+            .map(|deployment| (deployment.state, deployment.revision, deployment.revisions.len()))
     };
-    let own = Left { of_its_own: true, ..Left::default() };
-    let copies = Left { of_copies: true, ..Left::default() };
-    assert_eq!(undeploy("a", false, Left::default()), None);
+    let own = RemainingObjects { of_its_own: true, ..RemainingObjects::default() };
+    let copies = RemainingObjects { of_copies: true, ..RemainingObjects::default() };
+    assert_eq!(undeploy("a", false, RemainingObjects::default()), None);
     assert_eq!(undeploy("a", false, copies), None);
     assert_eq!(undeploy("a", false, own), Some((State::Undeployed, 0, 0)));
-    assert_eq!(undeploy("a", true, Left::default()), Some((State::Deployed, 0, 1)));
+    assert_eq!(undeploy("a", true, RemainingObjects::default()), Some((State::Deployed, 0, 1)));
     assert_eq!(undeploy("other", false, copies), Some((State::Deployed, 1, 1)));
 }
 
@@ -137,7 +145,8 @@ fn revisions_whose_secrets_are_gone_are_forgotten_and_stored_again() {
 #[test]
 fn install_lasts_until_a_run_succeeds() {
     let install = Deployment { is_installing: true, ..run("a", "a", "a") };
-    let failed = install.after(None, &End { state: State::PartlyChanged, ..End::default() }).unwrap();
+    let failed =
+        install.after(None, &DeploymentResult { state: State::PartlyChanged, ..DeploymentResult::default() }).unwrap();
     let again = deploy(Some(&failed), "b", State::PartlyChanged, 10);
     let succeeded = deploy(Some(&again), "b", State::Deployed, 10);
     let upgrade = deploy(Some(&succeeded), "c", State::PartlyChanged, 10);
@@ -170,7 +179,7 @@ fn stored_record_is_read() {
     }]);
     let all = parse(&stored.to_string());
     assert_eq!((all[0].state, all[0].revisions[1].state), (State::RolledBack, State::Unknown));
-    assert_eq!(all[0].last_good().map(|it| (it.number, it.parts)), Some((1, 1)));
+    assert_eq!(all[0].last_good().map(|revision| (revision.number, revision.parts)), Some((1, 1)));
     assert_eq!(parse(&text(&all)), all);
     assert_eq!(parse("[{"), []);
 }
@@ -181,7 +190,7 @@ fn record_of_many_copies_fits_into_an_annotation() {
     assert!(text(&all).len() < MOST_BYTES + 2_000);
     assert_eq!(parse(&text(&all)).last(), all.last());
     let many: BTreeSet<_> = (0..10_000).map(|number| object(&format!("settings-{number}"))).collect();
-    assert_eq!(Objects::pack(&many).unwrap().unpack(), Some(many));
+    assert_eq!(CompressedObjectList::pack(&many).unwrap().unpack(), Some(many));
 }
 
 #[test]
@@ -214,7 +223,7 @@ proptest! {
         let mut good = None;
         for (plan, state) in runs {
             let next = deploy(record.as_ref(), plan, state, most);
-            let newest = |it: &Deployment| it.revisions.last().map_or(0, |it| it.number);
+            let newest = |deployment: &Deployment| deployment.revisions.last().map_or(0, |revision| revision.number);
             let before = record.as_ref().map_or(0, newest);
             prop_assert!(newest(&next) == before || (newest(&next) == before + 1 && plan != applied));
             if matches!(state, State::Deployed | State::PartlyChanged) {
@@ -222,9 +231,9 @@ proptest! {
                 prop_assert_eq!(next.objects.as_ref().unwrap().unpack().unwrap(), [object(plan)].into());
             }
             good = if state == State::Deployed { Some(plan) } else { good };
-            prop_assert_eq!(next.applied().map_or("", |it| &it.digest), applied);
+            prop_assert_eq!(next.applied().map_or("", |revision| &revision.digest), applied);
             prop_assert_eq!(&next.version, applied);
-            prop_assert_eq!(next.revisions.iter().rfind(|it| it.state == State::Deployed).map(|it| &*it.digest), good);
+            prop_assert_eq!(next.revisions.iter().rfind(|revision| revision.state == State::Deployed).map(|revision| &*revision.digest), good);
             let needed = if state == State::Deployed { 2 } else { 3 };
             prop_assert!(next.revisions.len() <= most.max(needed));
             record = Some(next);
@@ -238,13 +247,13 @@ fn project_stays_in_the_record_until_all_is_deployed_without_it() {
         |pairs: &[(&str, &str)]| pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
     let former =
         Deployment { labels: labels(&[(PROJECT_LABEL, "platform"), ("ticket", "1")]), ..Deployment::default() };
-    let deployed = End { state: State::Deployed, ..End::default() };
+    let deployed = DeploymentResult { state: State::Deployed, ..DeploymentResult::default() };
     for (is_rollback, end, stays) in [
         (false, deployed.clone(), false),
         (true, deployed.clone(), true),
-        (false, End { partial: true, ..deployed.clone() }, true),
-        (false, End { state: State::RolledBack, ..deployed.clone() }, true),
-        (false, End { undeploys: true, state: State::PartlyChanged, ..deployed.clone() }, true),
+        (false, DeploymentResult { partial: true, ..deployed.clone() }, true),
+        (false, DeploymentResult { state: State::RolledBack, ..deployed.clone() }, true),
+        (false, DeploymentResult { undeploys: true, state: State::PartlyChanged, ..deployed.clone() }, true),
     ] {
         let run = Deployment { is_rollback, ..Deployment::default() };
         let wanted: BTreeMap<_, _> = labels(if stays { &[(PROJECT_LABEL, "platform")] } else { &[] });

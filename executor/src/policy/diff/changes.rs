@@ -3,10 +3,10 @@
 use serde_json::Value;
 use switchyard_service::status::capped;
 
-pub(crate) use super::shown::Shown;
+pub(crate) use super::shown::DisplayValue;
 use super::{
     lines::Lines,
-    lists::{self, Key},
+    lists::{self, ListKeyFields},
     shown::Masking,
 };
 use crate::{
@@ -33,8 +33,8 @@ const OF_THE_SERVER: [&str; 6] =
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FieldDiff {
     pub(crate) path: String,
-    pub(crate) before: Shown,
-    pub(crate) after: Shown,
+    pub(crate) before: DisplayValue,
+    pub(crate) after: DisplayValue,
     /// The path in the object as it is, whose lists may have other positions. Empty if it has no such field.
     pub(crate) path_before: String,
     /// Key of the innermost list item that has one.
@@ -47,7 +47,7 @@ pub(crate) struct FieldDiff {
 
 /// A field that differs, before it is masked.
 #[derive(Clone)]
-pub(crate) struct Change<'a> {
+pub(crate) struct FieldChange<'a> {
     pub(crate) path: String,
     pub(crate) before: Option<&'a Value>,
     pub(crate) after: Option<&'a Value>,
@@ -55,15 +55,16 @@ pub(crate) struct Change<'a> {
     /// The nearest key of the path.
     field: String,
     /// The innermost list item that has a key.
-    item: Option<(Key, &'a Value)>,
+    item: Option<(ListKeyFields, &'a Value)>,
     /// The key, if the field is a list and the difference is the order of its items.
-    order: Option<Key>,
+    order: Option<ListKeyFields>,
 }
 
-impl<'a> Change<'a> {
+impl<'a> FieldChange<'a> {
     pub(crate) fn at(path: &str, before: Option<&'a Value>, after: Option<&'a Value>) -> Self {
         let mut keys = segments(path).into_iter().flatten().rev();
-        let field = keys.find_map(|it| if let Segment::Key(key) = it { Some(key) } else { None }).unwrap_or_default();
+        let field =
+            keys.find_map(|segment| if let Segment::Key(key) = segment { Some(key) } else { None }).unwrap_or_default();
         Self { path: path.into(), before, after, path_before: path.into(), field, item: None, order: None }
     }
 
@@ -101,7 +102,7 @@ impl<'a> Change<'a> {
         changes
     }
 
-    fn of_item(&self, (from, to): lists::Pair, key: Option<Key>) -> Self {
+    fn of_item(&self, (from, to): lists::IndexPair, key: Option<ListKeyFields>) -> Self {
         let before = from.and_then(|ix| self.before?.get(ix));
         let after = to.and_then(|ix| self.after?.get(ix));
         Self {
@@ -129,10 +130,10 @@ pub(crate) fn diff_of(
     before: Option<&Value>,
     after: &Value,
     others: impl FnOnce() -> Secrets,
-    counts: impl Fn(&Change<'_>) -> bool,
+    counts: impl Fn(&FieldChange<'_>) -> bool,
 ) -> (Vec<FieldDiff>, u32) {
     let Some(before) = before else { return (Vec::new(), 0) };
-    let mut changes = Change::at("", Some(before), Some(after)).in_detail();
+    let mut changes = FieldChange::at("", Some(before), Some(after)).in_detail();
     changes.retain(counts);
     if changes.is_empty() {
         return (Vec::new(), 0);
@@ -142,13 +143,13 @@ pub(crate) fn diff_of(
 }
 
 /// Masks and cuts the first changes, and counts the others.
-pub(crate) fn show(changes: Vec<Change<'_>>, secrets: &Secrets) -> (Vec<FieldDiff>, u32) {
+pub(crate) fn show(changes: Vec<FieldChange<'_>>, secrets: &Secrets) -> (Vec<FieldDiff>, u32) {
     let left_out = changes.len().saturating_sub(MAX_FIELDS) as u32;
     let mut room = MAX_ALL_UNIFIED;
-    let field = |Change { path, before, after, path_before, field, item, order }: Change<'_>| {
+    let field = |FieldChange { path, before, after, path_before, field, item, order }: FieldChange<'_>| {
         let is_data = matches!(path.split(['.', '[']).next(), Some("data" | "stringData" | "binaryData"));
         let masking = Masking { secrets, key: &field, is_data };
-        let name = |key: Key, item: &Value| {
+        let name = |key: ListKeyFields, item: &Value| {
             format!("{}={}", key[0], Masking { key: key[0], ..masking }.text(&lists::key_part(item, key[0])))
         };
         let (shown, mut lines) = masking.show(before, after);
@@ -233,7 +234,7 @@ mod tests {
             "status": {},
         });
         let fields = diff(Some(&before), &after, Secrets::default).0.into_iter();
-        let fields: Vec<_> = fields.map(|it| (it.path, it.before.text, it.after.text)).collect();
+        let fields: Vec<_> = fields.map(|field| (field.path, field.before.text, field.after.text)).collect();
         let expected = [
             ("metadata.labels[\"x.y/z\"]", "\"1\"", "\"2\""),
             ("spec.new", "", "{\"a\":null}"),

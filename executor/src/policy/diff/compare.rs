@@ -13,7 +13,7 @@ use crate::{
     mask::Secrets,
     plan::quantity::Quantity,
     policy::diff::{
-        changes::{self, Change, FieldDiff},
+        changes::{self, FieldChange, FieldDiff},
         lists::by_key,
     },
 };
@@ -112,10 +112,10 @@ pub(crate) fn all_differences<'a>(declared: &'a Value, object: &'a Value) -> Vec
 }
 
 fn first_differences<'a>(declared: &'a Value, object: &'a Value, most: usize) -> Vec<Difference<'a>> {
-    let mut walk = Walk { found: Vec::new(), most };
+    let mut walk = DiffWalk { found: Vec::new(), most };
     let is_secret = declared["kind"] == "Secret";
     for (key, field) in declared.as_object().into_iter().flatten() {
-        let at = Position::root(key);
+        let at = DiffPosition::root(key);
         match key.as_str() {
             "status" | "apiVersion" | "kind" => {}
             "metadata" => walk.metadata(&at, field, &object["metadata"]),
@@ -130,74 +130,76 @@ fn first_differences<'a>(declared: &'a Value, object: &'a Value, most: usize) ->
 /// Converts differences for output, with values masked and cut.
 /// `before` is the value in the object, `after` the declared one.
 pub(crate) fn to_diffs(differences: &[Difference<'_>], secrets: &Secrets) -> Vec<FieldDiff> {
-    let changes = differences.iter().map(|it| Change::at(&it.path, it.found, Some(it.declared)));
+    let changes = differences
+        .iter()
+        .map(|difference| FieldChange::at(&difference.path, difference.found, Some(difference.declared)));
     changes::show(changes.collect(), secrets).0
 }
 
 impl<'a> Difference<'a> {
     /// Returns what applying the declared value changes, with lists item by item.
-    pub(crate) fn changes(&self) -> Vec<Change<'a>> {
-        let mut changes = Change::at(&self.path, self.found, Some(self.declared)).in_detail();
-        let is_default = |it: &Change<'_>| {
-            let value = it.before.and_then(Value::as_str).filter(|_| it.after.is_none());
-            DEFAULTS.iter().any(|(end, default)| it.path.ends_with(end) && value == Some(default))
+    pub(crate) fn changes(&self) -> Vec<FieldChange<'a>> {
+        let mut changes = FieldChange::at(&self.path, self.found, Some(self.declared)).in_detail();
+        let is_default = |change: &FieldChange<'_>| {
+            let value = change.before.and_then(Value::as_str).filter(|_| change.after.is_none());
+            DEFAULTS.iter().any(|(end, default)| change.path.ends_with(end) && value == Some(default))
         };
-        changes.retain(|it| !is_default(it));
+        changes.retain(|change| !is_default(change));
         changes
     }
 }
 
 /// Position of the walk.
-struct Position<'p> {
-    parent: Option<&'p Position<'p>>,
-    step: Step<'p>,
+struct DiffPosition<'p> {
+    parent: Option<&'p DiffPosition<'p>>,
+    step: DiffPathSegment<'p>,
     /// The nearest key, which determines how the items of a list are compared.
     field: &'p str,
     /// Whether text is compared literally.
     text: bool,
 }
 
-enum Step<'p> {
+enum DiffPathSegment<'p> {
     Key(&'p str),
     Item(usize),
 }
 
-impl<'p> Position<'p> {
+impl<'p> DiffPosition<'p> {
     fn root(key: &'p str) -> Self {
-        Self { parent: None, step: Step::Key(key), field: key, text: TEXT.contains(&key) }
+        Self { parent: None, step: DiffPathSegment::Key(key), field: key, text: TEXT.contains(&key) }
     }
 
     fn key(&'p self, key: &'p str) -> Self {
-        Self { parent: Some(self), step: Step::Key(key), field: key, text: self.text || TEXT.contains(&key) }
+        Self { parent: Some(self), step: DiffPathSegment::Key(key), field: key, text: self.text || TEXT.contains(&key) }
     }
 
     fn item(&'p self, ix: usize) -> Self {
-        Self { parent: Some(self), step: Step::Item(ix), field: self.field, text: self.text }
+        Self { parent: Some(self), step: DiffPathSegment::Item(ix), field: self.field, text: self.text }
     }
 
     fn path(&self) -> String {
-        let parent = self.parent.map(Position::path).unwrap_or_default();
+        let parent = self.parent.map(DiffPosition::path).unwrap_or_default();
         match self.step {
-            Step::Key(key) => changes::join(&parent, key),
-            Step::Item(ix) => format!("{parent}[{ix}]"),
+            DiffPathSegment::Key(key) => changes::join(&parent, key),
+            DiffPathSegment::Item(ix) => format!("{parent}[{ix}]"),
         }
     }
 }
 
-struct Walk<'a> {
+struct DiffWalk<'a> {
     found: Vec<Difference<'a>>,
     /// Maximum length of `found`.
     most: usize,
 }
 
-impl<'a> Walk<'a> {
-    fn add(&mut self, at: &Position<'_>, declared: &'a Value, found: Option<&'a Value>) {
+impl<'a> DiffWalk<'a> {
+    fn add(&mut self, at: &DiffPosition<'_>, declared: &'a Value, found: Option<&'a Value>) {
         if self.found.len() < self.most {
             self.found.push(Difference { path: at.path(), declared, found });
         }
     }
 
-    fn metadata(&mut self, at: &Position<'_>, declared: &'a Value, object: &'a Value) {
+    fn metadata(&mut self, at: &DiffPosition<'_>, declared: &'a Value, object: &'a Value) {
         for (key, field) in declared.as_object().into_iter().flatten() {
             let at = at.key(key);
             match (key.as_str(), field) {
@@ -213,7 +215,7 @@ impl<'a> Walk<'a> {
     }
 
     /// `stringData` is write-only: an API server stores it in `data`.
-    fn string_data(&mut self, at: &Position<'_>, declared: &'a Value, data: &'a Value) {
+    fn string_data(&mut self, at: &DiffPosition<'_>, declared: &'a Value, data: &'a Value) {
         for (key, value) in declared.as_object().into_iter().flatten() {
             let found = data.get(key);
             let stored = value.as_str().map(|text| BASE64_STANDARD.encode(text));
@@ -223,7 +225,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn data(&mut self, at: &Position<'_>, declared: &'a Value, data: &'a Value, overruled_by: &Value) {
+    fn data(&mut self, at: &DiffPosition<'_>, declared: &'a Value, data: &'a Value, overruled_by: &Value) {
         for (key, value) in declared.as_object().into_iter().flatten() {
             if overruled_by.get(key).is_none_or(Value::is_null) {
                 self.value(&at.key(key), value, data.get(key));
@@ -231,7 +233,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn value(&mut self, at: &Position<'_>, declared: &'a Value, found: Option<&'a Value>) {
+    fn value(&mut self, at: &DiffPosition<'_>, declared: &'a Value, found: Option<&'a Value>) {
         let Some(found) = found.filter(|found| !found.is_null()) else {
             if !is_nothing(at.field, declared) {
                 self.add(at, declared, found);
@@ -254,7 +256,7 @@ impl<'a> Walk<'a> {
 
     fn list(
         &mut self,
-        at: &Position<'_>,
+        at: &DiffPosition<'_>,
         (declared, items): (&'a Value, &'a [Value]),
         (found, others): (&'a Value, &'a [Value]),
     ) {
@@ -269,7 +271,9 @@ impl<'a> Walk<'a> {
                 last = other.or(last);
             }
         } else if ADDED_TO.contains(&at.field) && items.len().saturating_mul(others.len()) <= MAX_PAIRS {
-            for (ix, item) in items.iter().enumerate().filter(|(_, item)| !others.iter().any(|it| holds(item, it))) {
+            for (ix, item) in
+                items.iter().enumerate().filter(|(_, item)| !others.iter().any(|other_item| holds(item, other_item)))
+            {
                 self.add(&at.item(ix), item, None);
             }
         } else if items.len() == others.len() {
@@ -284,8 +288,8 @@ impl<'a> Walk<'a> {
 
 /// Reports whether an item of a list holds everything that the declared item has.
 fn holds(declared: &Value, item: &Value) -> bool {
-    let mut walk = Walk { found: Vec::new(), most: 1 };
-    walk.value(&Position::root(""), declared, Some(item));
+    let mut walk = DiffWalk { found: Vec::new(), most: 1 };
+    walk.value(&DiffPosition::root(""), declared, Some(item));
     walk.found.is_empty()
 }
 

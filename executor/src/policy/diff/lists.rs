@@ -35,13 +35,13 @@ const KEYED: [(&str, &[&str]); 21] = [
 const MAX_PAIRS: usize = 10_000;
 
 /// The fields that tell the items of a list apart.
-pub(super) type Key = &'static [&'static str];
+pub(super) type ListKeyFields = &'static [&'static str];
 
 /// Positions of an item in the old and the new list. One is `None` if it is added or removed.
-pub(super) type Pair = (Option<usize>, Option<usize>);
+pub(super) type IndexPair = (Option<usize>, Option<usize>);
 
 /// Returns every item of both lists once, and the key by which they were matched, if any.
-pub(super) fn matched(field: &str, old: &[Value], new: &[Value]) -> (Vec<Pair>, Option<Key>) {
+pub(super) fn matched(field: &str, old: &[Value], new: &[Value]) -> (Vec<IndexPair>, Option<ListKeyFields>) {
     // Most lists of custom resources have names, and so do ports, whose numbers change more often.
     let by_name = positions(&["name"], new, old).filter(|_| old.iter().all(|item| item.get("name").is_some()));
     let Some((key, before)) = by_name.or_else(|| by_key(field, new, old)) else {
@@ -58,17 +58,17 @@ pub(super) fn matched(field: &str, old: &[Value], new: &[Value]) -> (Vec<Pair>, 
     let pair = |(ix, before): (usize, Option<usize>)| {
         (before.or_else(|| (removed.contains(&ix) && is_changed(ix) && removed.remove(&ix)).then_some(ix)), Some(ix))
     };
-    let kept: Vec<Pair> = before.into_iter().enumerate().map(pair).collect();
+    let kept: Vec<IndexPair> = before.into_iter().enumerate().map(pair).collect();
     ((0..old.len()).filter(|ix| removed.contains(ix)).map(|ix| (Some(ix), None)).chain(kept).collect(), Some(key))
 }
 
 /// Returns for each item the position of the other one with the same key. `None` if the list is not known to have a
 /// key, or if not every item has a key of its own.
-pub(super) fn by_key(field: &str, items: &[Value], others: &[Value]) -> Option<(Key, Vec<Option<usize>>)> {
+pub(super) fn by_key(field: &str, items: &[Value], others: &[Value]) -> Option<(ListKeyFields, Vec<Option<usize>>)> {
     KEYED.iter().filter(|(list, _)| *list == field).find_map(|(_, key)| positions(key, items, others))
 }
 
-fn positions(key: Key, items: &[Value], others: &[Value]) -> Option<(Key, Vec<Option<usize>>)> {
+fn positions(key: ListKeyFields, items: &[Value], others: &[Value]) -> Option<(ListKeyFields, Vec<Option<usize>>)> {
     if !items.iter().all(|item| item.get(key[0]).is_some()) {
         return None;
     }
@@ -88,7 +88,7 @@ pub(super) fn key_part(item: &Value, part: &str) -> String {
     }
 }
 
-fn by_subsequence(old: &[Value], new: &[Value]) -> Vec<Pair> {
+fn by_subsequence(old: &[Value], new: &[Value]) -> Vec<IndexPair> {
     let mut pairs = Vec::new();
     for op in capture_diff_slices(Algorithm::Myers, old, new) {
         let (tag, from, to) = op.as_tag_tuple();
@@ -105,7 +105,7 @@ fn by_subsequence(old: &[Value], new: &[Value]) -> Vec<Pair> {
 }
 
 /// Matches changed items in their order, so that the pairs have as many values in common as possible.
-fn by_likeness(old: &[Value], new: &[Value]) -> Vec<Pair> {
+fn by_likeness(old: &[Value], new: &[Value]) -> Vec<IndexPair> {
     let [old, new] = [old, new].map(|items| items.iter().map(leaves).collect::<Vec<_>>());
     let likeness = |a: usize, b: usize| 1 + 2 * old[a].intersection(&new[b]).count();
     // The best sum for the items from these positions on.

@@ -44,8 +44,8 @@ pub(crate) fn token(
         for Difference { path, found, declared: planned } in differences {
             add(&path.into());
             // The digest of a secret would let others test what they guess. The resource version changes with it.
-            let is_secret = |it: &Value| {
-                let text = it.to_string();
+            let is_secret = |value: &Value| {
+                let text = value.to_string();
                 declared["kind"] == "Secret" || secrets.mask(&text) != text
             };
             add(match found {
@@ -91,22 +91,22 @@ mod tests {
     fn token_stays_as_long_as_applying_would_do_the_same() {
         let token = of(Some(&object(2)));
         assert_eq!(token.len(), 2 * LENGTH);
-        assert_eq!(changed(|it| it["status"]["ready"] = 2.into()), token);
-        assert_eq!(changed(|it| it["metadata"]["resourceVersion"] = "8".into()), token);
-        assert_eq!(changed(|it| it["spec"]["added"] = "by somebody".into()), token);
+        assert_eq!(changed(|object| object["status"]["ready"] = 2.into()), token);
+        assert_eq!(changed(|object| object["metadata"]["resourceVersion"] = "8".into()), token);
+        assert_eq!(changed(|object| object["spec"]["added"] = "by somebody".into()), token);
     }
 
     #[test]
-    fn token_changes_with_what_the_answer_rests_on() {
+    fn token_changes_with_what_the_response_rests_on() {
         let mut tokens = vec![
             of(None),
             of(Some(&object(2))),
             of(Some(&object(3))),
             of(Some(&object(4))),
-            changed(|it| it["metadata"]["uid"] = "2".into()),
-            changed(|it| it["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into()),
-            changed(|it| it["metadata"]["labels"]["design.meshery.io/id"] = "other".into()),
-            changed(|it| it["metadata"]["managedFields"][0]["fieldsV1"] = json!({})),
+            changed(|object| object["metadata"]["uid"] = "2".into()),
+            changed(|object| object["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into()),
+            changed(|object| object["metadata"]["labels"]["design.meshery.io/id"] = "other".into()),
+            changed(|object| object["metadata"]["managedFields"][0]["fieldsV1"] = json!({})),
         ];
         let all = tokens.len();
         tokens.sort_unstable();

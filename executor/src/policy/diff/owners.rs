@@ -36,7 +36,7 @@ fn depth<'a>(mut fields: &'a Fields, mut value: &'a Value, path: &[Segment]) -> 
             Segment::Key(key) => (member::get(fields, key)?, &value[key]),
             Segment::Item(ix) => {
                 let item = value.get(ix)?;
-                let is_meant = |member: &str| Item::read(member).is_some_and(|it| it.stands_for(item, *ix));
+                let is_meant = |member: &str| Item::read(member).is_some_and(|selector| selector.stands_for(item, *ix));
                 (fields.iter().find(|(member, _)| is_meant(member))?.1.as_object()?, item)
             }
         };

@@ -8,7 +8,7 @@
 use jsonschema::{Draft, PatternOptions, Validator};
 use serde_json::{Map, Value, json};
 
-use crate::policy::responses::failure::Cause;
+use crate::policy::responses::failure::FailureCause;
 
 /// Maximum size of a compiled pattern, in bytes.
 const MAX_PATTERN: usize = 1 << 20;
@@ -51,10 +51,10 @@ pub(crate) enum Unusable {
 
 impl Schema {
     /// Reads the schema of a version from a definition in JSON.
-    pub(crate) fn of(definition: &[u8], version: &str) -> Result<Self, Unusable> {
-        let definition: Value = serde_json::from_slice(definition).map_err(|_| Unusable::Unreadable)?;
-        let versions = definition["spec"]["versions"].as_array().ok_or(Unusable::Unreadable)?;
-        let serves = |it: &&Value| it["name"] == version && it["served"] == true;
+    pub(crate) fn of(crd: &[u8], version: &str) -> Result<Self, Unusable> {
+        let crd: Value = serde_json::from_slice(crd).map_err(|_| Unusable::Unreadable)?;
+        let versions = crd["spec"]["versions"].as_array().ok_or(Unusable::Unreadable)?;
+        let serves = |listed: &&Value| listed["name"] == version && listed["served"] == true;
         let version = versions.iter().find(serves).ok_or(Unusable::NotServed)?;
         let structural = version["schema"]["openAPIV3Schema"].clone();
         if !structural.is_object() {
@@ -66,7 +66,7 @@ impl Schema {
             .with_pattern_options(PatternOptions::regex().size_limit(MAX_PATTERN).dfa_size_limit(MAX_PATTERN))
             .build(&as_json_schema(&structural, Within::Root))
             .map_err(|_| Unusable::Unreadable)?;
-        Ok(Self { validator, namespaced: definition["spec"]["scope"] != "Cluster", structural })
+        Ok(Self { validator, namespaced: crd["spec"]["scope"] != "Cluster", structural })
     }
 
     /// Reports whether objects of the kind are namespaced.
@@ -75,12 +75,12 @@ impl Schema {
     }
 
     /// Returns what an API server would reject in an object. Names fields and constraints, never values.
-    pub(crate) fn judge(&self, object: &Value) -> Vec<Cause> {
+    pub(crate) fn judge(&self, object: &Value) -> Vec<FailureCause> {
         let mut object = object.clone();
         let mut found = Vec::new();
         if !object["metadata"]["name"].as_str().is_some_and(is_subdomain) {
             let message = "must have at most 253 lower-case letters, digits, `-` and `.`, and begin and end with a letter or digit";
-            found.push(Cause {
+            found.push(FailureCause {
                 field: "metadata.name".into(),
                 reason: "FieldValueInvalid".into(),
                 message: message.into(),
@@ -88,7 +88,7 @@ impl Schema {
         }
         complete(&self.structural, &mut object, &mut String::new(), &mut found);
         let errors = self.validator.iter_errors(&object).take(MAX_FINDINGS);
-        found.extend(errors.map(|error| Cause {
+        found.extend(errors.map(|error| FailureCause {
             field: field(error.instance_path().as_str()),
             reason: "FieldValueInvalid".into(),
             message: error.masked_with("the value").to_string(),
@@ -182,7 +182,7 @@ fn as_json_schema(schema: &Value, within: Within) -> Value {
 
 /// Prepares an object for validation as an API server does: removes nulls where they are not allowed, and fills in
 /// defaults. Also finds list items that share a key, which JSON Schema cannot express.
-fn complete(schema: &Value, value: &mut Value, path: &mut String, found: &mut Vec<Cause>) {
+fn complete(schema: &Value, value: &mut Value, path: &mut String, found: &mut Vec<FailureCause>) {
     let length = path.len();
     match value {
         Value::Object(map) => {
@@ -221,7 +221,7 @@ fn complete(schema: &Value, value: &mut Value, path: &mut String, found: &mut Ve
             let mut seen = std::collections::HashSet::new();
             if items.iter().filter_map(key_of).any(|key| !seen.insert(key)) && found.len() < MAX_FINDINGS {
                 let message = "two items have the same key".into();
-                found.push(Cause { field: field(path), reason: "FieldValueDuplicate".into(), message });
+                found.push(FailureCause { field: field(path), reason: "FieldValueDuplicate".into(), message });
             }
         }
         _ => {}
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     /// The definition used to record `classify/refusals.jsonl`.
-    fn definition() -> Vec<u8> {
+    fn crd() -> Vec<u8> {
         let spec = json!({
             "type": "object", "required": ["size"],
             "properties": {
@@ -278,7 +278,7 @@ mod tests {
     }
 
     fn found(spec: &Value) -> Vec<String> {
-        let schema = Schema::of(&definition(), "v1").unwrap();
+        let schema = Schema::of(&crd(), "v1").unwrap();
         let object = json!({
             "apiVersion": "ex.io/v1", "kind": "Widget", "metadata": {"name": "w", "labels": {"a": "b"}}, "spec": spec,
         });
@@ -321,7 +321,7 @@ mod tests {
         ] {
             assert_eq!(found(&spec), [field], "{spec}");
         }
-        let schema = Schema::of(&definition(), "v1").unwrap();
+        let schema = Schema::of(&crd(), "v1").unwrap();
         let named = |name: &str| schema.judge(&json!({"metadata": {"name": name}, "spec": {"size": 1}})).len();
         assert_eq!((named("w.a-1"), named("W_1"), named("")), (0, 1, 1));
         let causes =
@@ -333,8 +333,8 @@ mod tests {
 
     #[test]
     fn only_a_version_that_is_served_has_a_schema() {
-        assert_eq!(Schema::of(&definition(), "v0").err(), Some(Unusable::NotServed));
-        assert_eq!(Schema::of(&definition(), "v2").err(), Some(Unusable::NotServed));
+        assert_eq!(Schema::of(&crd(), "v0").err(), Some(Unusable::NotServed));
+        assert_eq!(Schema::of(&crd(), "v2").err(), Some(Unusable::NotServed));
         assert_eq!(Schema::of(b"{}", "v1").err(), Some(Unusable::Unreadable));
         let odd = |schema: Value| {
             let version = json!({"name": "v1", "served": true, "schema": {"openAPIV3Schema": schema}});

@@ -13,13 +13,13 @@ const MAX_IN_SENTENCE: usize = 120;
 
 /// A value for output.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Shown {
+pub(crate) struct DisplayValue {
     pub(crate) text: String,
     /// Whether `text` is only the beginning of the value.
     pub(crate) is_cut: bool,
 }
 
-impl Shown {
+impl DisplayValue {
     fn of(masked: Option<&Value>) -> Self {
         let json = masked.map(Value::to_string).unwrap_or_default();
         Self { is_cut: json.len() > MAX_VALUE, text: capped(&json, MAX_VALUE) }
@@ -46,7 +46,7 @@ pub(super) struct Masking<'a> {
 
 impl Masking<'_> {
     /// Returns both values, and their lines if these say more.
-    pub(super) fn show(self, before: Option<&Value>, after: Option<&Value>) -> ([Shown; 2], Option<Lines>) {
+    pub(super) fn show(self, before: Option<&Value>, after: Option<&Value>) -> ([DisplayValue; 2], Option<Lines>) {
         fn text(value: Option<&Value>) -> Option<&str> {
             value.map_or(Some(""), Value::as_str)
         }
@@ -55,15 +55,16 @@ impl Masking<'_> {
             if new.as_ref().is_some_and(|new| new == MASK) {
                 old = old.map(|_| MASK.into());
             }
-            let shown = [&old, &new].map(|value| Shown::of(value.as_ref()));
-            let is_cut = shown.iter().any(|it| it.is_cut);
+            let shown = [&old, &new].map(|value| DisplayValue::of(value.as_ref()));
+            let is_cut = shown.iter().any(|side| side.is_cut);
             return (shown, is_cut.then(|| Lines::new(&yaml(old), &yaml(new), str::to_owned)));
         };
         let lines = Lines::new(old, new, |text| self.text(text));
         let [old, new] = lines.texts().map(collapsed);
         let has_lines = [&old, &new].iter().any(|text| text.contains('\n'));
-        let shown = [(before, old), (after, new)].map(|(value, text)| Shown::of(value.map(|_| text.into()).as_ref()));
-        let says_more = has_lines || shown.iter().any(|it| it.is_cut);
+        let shown =
+            [(before, old), (after, new)].map(|(value, text)| DisplayValue::of(value.map(|_| text.into()).as_ref()));
+        let says_more = has_lines || shown.iter().any(|side| side.is_cut);
         (shown, says_more.then_some(lines))
     }
 

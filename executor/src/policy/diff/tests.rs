@@ -3,7 +3,7 @@ use proptest::{prelude::*, test_runner::RngSeed};
 use serde_json::{Value, json};
 
 use super::{
-    changes::{Change, FieldDiff, Segment, diff, segments},
+    changes::{FieldChange, FieldDiff, Segment, diff, segments},
     lists,
 };
 use crate::mask::{MASK, OfDesign, Secrets};
@@ -14,7 +14,10 @@ fn fields(before: &Value, after: &Value) -> Vec<FieldDiff> {
 
 /// Returns path, item, old and new value of each field.
 fn rows(before: &Value, after: &Value) -> Vec<[String; 4]> {
-    fields(before, after).into_iter().map(|it| [it.path, it.item, it.before.text, it.after.text]).collect()
+    fields(before, after)
+        .into_iter()
+        .map(|field| [field.path, field.item, field.before.text, field.after.text])
+        .collect()
 }
 
 fn config_map(text: &str) -> Value {
@@ -172,7 +175,7 @@ proptest! {
     fn every_item_is_matched_once(old in small(), new in small()) {
         let [old, new] = [&old, &new].map(|list| list.as_array().unwrap());
         let (pairs, _) = lists::matched("env", old, new);
-        let mut sides: (Vec<_>, Vec<_>) = (pairs.iter().filter_map(|it| it.0).collect(), pairs.iter().filter_map(|it| it.1).collect());
+        let mut sides: (Vec<_>, Vec<_>) = (pairs.iter().filter_map(|pair| pair.0).collect(), pairs.iter().filter_map(|pair| pair.1).collect());
         sides.0.sort_unstable();
         sides.1.sort_unstable();
         prop_assert_eq!(sides, ((0..old.len()).collect(), (0..new.len()).collect()));
@@ -182,7 +185,7 @@ proptest! {
     fn objects_that_differ_have_changes_whose_values_are_at_their_paths(old in small(), new in small()) {
         let before = json!({"env": old});
         let after = json!({"env": new});
-        let changes = Change::at("", Some(&before), Some(&after)).in_detail();
+        let changes = FieldChange::at("", Some(&before), Some(&after)).in_detail();
         prop_assert_eq!(changes.is_empty(), before == after);
         for change in changes.iter().filter(|change| change.after.is_some()) {
             prop_assert_eq!(at(&after, &change.path), change.after);

@@ -16,12 +16,12 @@ const POD_SPECS: [&[&str]; 2] = [&["spec", "template", "spec"], &["spec", "jobTe
 const ACCOUNT: [&str; 2] = ["serviceAccountName", "serviceAccount"];
 
 /// A service account that would stay, although the manifest has another one or none.
-pub(crate) struct Account {
+pub(crate) struct RetainedServiceAccount {
     spec: &'static [&'static str],
     wanted: String,
 }
 
-impl Account {
+impl RetainedServiceAccount {
     /// Sets both fields, so that neither is filled from the former value of the other.
     pub(crate) fn set(&self, manifest: &mut Value) {
         for field in ACCOUNT {
@@ -37,7 +37,7 @@ pub(crate) fn may_have_pods(api_version: &str, kind: &str) -> bool {
 }
 
 /// Returns the service account that applying would leave in place, unless it is there because somebody else wants it.
-pub(crate) fn stale_account(declared: &Value, live: &Value) -> Option<Account> {
+pub(crate) fn stale_account(declared: &Value, live: &Value) -> Option<RetainedServiceAccount> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     if !may_have_pods(&text(&declared["apiVersion"]), &text(&declared["kind"])) {
         return None;
@@ -50,7 +50,8 @@ pub(crate) fn stale_account(declared: &Value, live: &Value) -> Option<Account> {
             let keys = [spec, &[*field]].concat();
             entries(live).any(|entry| !is_of_a_design(entry.manager) && entry.has(&keys))
         };
-        (is_stale && found.is_object() && !ACCOUNT.iter().any(is_of_others)).then_some(Account { spec, wanted })
+        (is_stale && found.is_object() && !ACCOUNT.iter().any(is_of_others))
+            .then_some(RetainedServiceAccount { spec, wanted })
     })
 }
 
@@ -90,7 +91,9 @@ pub(crate) fn stale_strategy(declared: &Value, live: &Value) -> Option<Value> {
     declared["apiVersion"].as_str().filter(|version| group(version) == "apps")?;
     ["strategy", "updateStrategy"].into_iter().find_map(|field| {
         let strategy = &declared["spec"][field];
-        strategy["type"].as_str().filter(|it| *it != "RollingUpdate" && strategy["rollingUpdate"].is_null())?;
+        strategy["type"]
+            .as_str()
+            .filter(|strategy_type| *strategy_type != "RollingUpdate" && strategy["rollingUpdate"].is_null())?;
         Some(set::of_map(&["spec", field, "rollingUpdate"], live["spec"][field]["rollingUpdate"].as_object()?))
     })
 }

@@ -58,7 +58,8 @@ pub(crate) fn paths(manifest: &Value, live: &Value, ignored: &[Pointer]) -> Vec<
 
 /// Returns the pointers with their paths, in an order in which removing an item moves none of those that follow.
 fn places<'a>(manifest: &Value, live: &Value, ignored: &'a [Pointer]) -> Vec<(&'a Pointer, Vec<String>)> {
-    let mut places: Vec<_> = ignored.iter().filter_map(|it| Some((it, path(it, manifest, live)?))).collect();
+    let mut places: Vec<_> =
+        ignored.iter().filter_map(|pointer| Some((pointer, path(pointer, manifest, live)?))).collect();
     places.sort_by_cached_key(|&(pointer, _)| {
         std::cmp::Reverse(pointer.iter().map(|token| (token.parse::<usize>().ok(), token)).collect::<Vec<_>>())
     });
@@ -87,7 +88,9 @@ fn path(pointer: &[String], mut declared: &Value, live: &Value) -> Option<Vec<St
         let members: Vec<_> = nodes.flat_map(member::all).map(|(member, _)| member).collect();
         let stands_for_it = |member: &&&String| match Item::read(member) {
             // The API server fills in key fields such as the protocol of a port.
-            Some(Item::Key(key)) => key.iter().all(|(name, value)| declared.get(name).is_none_or(|it| it == value)),
+            Some(Item::Key(key)) => {
+                key.iter().all(|(name, value)| declared.get(name).is_none_or(|declared_value| declared_value == value))
+            }
             Some(Item::Value(value)) => value == *declared,
             Some(Item::Position(_)) | None => false,
         };

@@ -12,7 +12,8 @@ use crate::{
     plan::Options,
     policy::{
         managed_fields::{
-            BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Entry, Fields, applied_by, entries, member, path, set,
+            BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by, entries, member, path,
+            set,
         },
         ownership::is_of_a_design,
     },
@@ -28,7 +29,7 @@ const NAMED: usize = 10;
 
 /// The managers whose fields a run takes over.
 #[derive(Clone, Copy)]
-pub(crate) struct Taken<'a> {
+pub(crate) struct TakeoverManagers<'a> {
     pub(crate) named: &'a [String],
     pub(crate) forces: bool,
     /// Whether all managers of kubectl are among them.
@@ -37,20 +38,20 @@ pub(crate) struct Taken<'a> {
 
 /// A field that another manager owns and the design does not have.
 #[derive(Debug)]
-pub(crate) struct Field {
+pub(crate) struct ForeignField {
     manager: String,
     path: Vec<String>,
 }
 
 /// What becomes of such fields.
 #[derive(Clone, Copy)]
-pub(crate) enum Fate {
+pub(crate) enum ForeignFieldOutcome {
     Stay,
     Removed,
     WouldBeRemoved,
 }
 
-impl<'a> Taken<'a> {
+impl<'a> TakeoverManagers<'a> {
     pub(crate) fn by(options: &'a Options) -> Self {
         Self { named: &options.take_over_managers, forces: options.force_conflicts, has_kubectl: false }
     }
@@ -58,10 +59,10 @@ impl<'a> Taken<'a> {
     pub(crate) fn has(self, manager: &str) -> bool {
         (self.forces && manager == CLIENT_SIDE)
             || (self.has_kubectl && manager.starts_with("kubectl") && !BESIDE.contains(&manager))
-            || (self.named.iter().any(|it| it == manager) && !is_of_a_design(manager))
+            || (self.named.iter().any(|named| named == manager) && !is_of_a_design(manager))
     }
 
-    fn has_entry(self, entry: Entry<'_>) -> bool {
+    fn has_entry(self, entry: ManagedFieldsEntry<'_>) -> bool {
         self.has(entry.manager) && entry.is_of_object()
     }
 
@@ -73,15 +74,16 @@ impl<'a> Taken<'a> {
     /// Reports whether a write takes fields from a manager that is neither one of these nor a design.
     pub(crate) fn is_exceeded(self, before: &Value, after: &Value) -> bool {
         let mut spared = entries(before).filter(|entry| !self.has(entry.manager) && !is_of_a_design(entry.manager));
-        spared.any(|entry| entries(after).all(|it| it != entry))
+        spared.any(|entry| entries(after).all(|entry_after| entry_after != entry))
     }
 
     /// Returns the managed fields in which `manager` has the fields of these managers, and alone has the fields `more`.
     pub(crate) fn owners(self, object: &Value, manager: &str, more: Option<&Value>) -> Value {
-        let is_merged = |entry: Entry<'_>| self.has_entry(entry) || entry.is_applied_by(manager);
+        let is_merged = |entry: ManagedFieldsEntry<'_>| self.has_entry(entry) || entry.is_applied_by(manager);
         let mut fields = Fields::new();
         let more = more.and_then(Value::as_object);
-        for more in entries(object).filter(|entry| is_merged(*entry)).filter_map(Entry::fields).chain(more) {
+        for more in entries(object).filter(|entry| is_merged(*entry)).filter_map(ManagedFieldsEntry::fields).chain(more)
+        {
             set::unite(&mut fields, &as_stored(more, object));
         }
         let mut owners = Entries::of(object, |entry| !is_merged(entry));
@@ -94,23 +96,30 @@ impl<'a> Taken<'a> {
 
     /// Returns the fields that `manager` has not applied to an object: those that go with a take-over, and those that stay although
     /// they come from an earlier way of deploying it. The fields at the paths `ignored` are meant to be there.
-    pub(crate) fn undeclared(self, object: &Value, manager: &str, ignored: &[Vec<String>]) -> (Vec<Field>, Vec<Field>) {
-        let ours = applied_by(object, manager).and_then(Entry::fields);
+    pub(crate) fn undeclared(
+        self,
+        object: &Value,
+        manager: &str,
+        ignored: &[Vec<String>],
+    ) -> (Vec<ForeignField>, Vec<ForeignField>) {
+        let ours = applied_by(object, manager).and_then(ManagedFieldsEntry::fields);
         let mut go = Vec::new();
         let mut stay = Vec::new();
         for entry in entries(object).filter(|entry| entry.is_of_object() && !is_of_a_design(entry.manager)) {
             let (name, Some(theirs)) = (entry.manager, entry.fields()) else { continue };
-            let mut walk = Walk { ignored, path: Vec::new(), found: Vec::new(), shares: false };
+            let mut walk = ForeignFieldWalk { ignored, path: Vec::new(), found: Vec::new(), shares: false };
             walk.below(&as_stored(theirs, object), ours, object);
             // Whoever shares a field with the design has written the same manifest, as a backup tool does.
             let has_deployed = walk.shares
                 || matches!(name, "helm" | BEFORE_FIRST_APPLY)
                 || (name.starts_with("kubectl") && !BESIDE.contains(&name));
             for path in walk.found {
-                let field = Field { manager: name.to_owned(), path };
+                let field = ForeignField { manager: name.to_owned(), path };
                 if !self.has_entry(entry) {
                     stay.extend(has_deployed.then_some(field));
-                } else if entries(object).all(|it| self.has_entry(it) || it.at(&field.path).is_none()) {
+                } else if entries(object)
+                    .all(|other_entry| self.has_entry(other_entry) || other_entry.at(&field.path).is_none())
+                {
                     go.push(field);
                 }
             }
@@ -133,7 +142,7 @@ fn as_stored<'a>(fields: &'a Fields, object: &Value) -> Cow<'a, Fields> {
 }
 
 /// Collects the fields of another manager that are not ours. A list item counts as one field.
-struct Walk<'a> {
+struct ForeignFieldWalk<'a> {
     ignored: &'a [Vec<String>],
     path: Vec<String>,
     found: Vec<Vec<String>>,
@@ -141,7 +150,7 @@ struct Walk<'a> {
     shares: bool,
 }
 
-impl Walk<'_> {
+impl ForeignFieldWalk<'_> {
     fn below(&mut self, theirs: &Fields, ours: Option<&Fields>, parent: &Value) {
         for (member, theirs) in member::all(theirs) {
             let (Some(theirs), Some(value)) = (theirs.as_object(), path::child(parent, member)) else { continue };
@@ -166,7 +175,7 @@ impl Walk<'_> {
     }
 }
 
-impl Field {
+impl ForeignField {
     /// Reports whether the field has another value after a write, or none.
     pub(crate) fn has_changed(&self, before: &Value, after: &Value) -> bool {
         path::value(before, &self.path) != path::value(after, &self.path)
@@ -178,12 +187,12 @@ impl Field {
 }
 
 /// Returns one warning for each manager of these fields.
-pub(crate) fn warnings(fields: &[Field], fate: Fate) -> Vec<String> {
-    let mut by_manager = BTreeMap::<&str, Vec<&Field>>::new();
+pub(crate) fn warnings(fields: &[ForeignField], fate: ForeignFieldOutcome) -> Vec<String> {
+    let mut by_manager = BTreeMap::<&str, Vec<&ForeignField>>::new();
     for field in fields {
         by_manager.entry(&field.manager).or_default().push(field);
     }
-    let warning = |(manager, mut fields): (&str, Vec<&Field>)| {
+    let warning = |(manager, mut fields): (&str, Vec<&ForeignField>)| {
         // Labels and annotations matter least.
         fields.sort_by_key(|field| path::is_in(&field.path, "metadata"));
         let mut names = fields.iter().take(NAMED).map(|field| path::name(&field.path)).collect::<Vec<_>>().join(", ");
@@ -193,12 +202,16 @@ pub(crate) fn warnings(fields: &[Field], fate: Fate) -> Vec<String> {
         let what = "fields that the design does not have";
         let or_force = if manager == CLIENT_SIDE { " or set force_conflicts" } else { "" };
         match fate {
-            Fate::Stay => format!(
+            ForeignFieldOutcome::Stay => format!(
                 "{manager} owns {what}, and they stay: {names}; to have them removed, name {manager} in \
                  take_over_managers{or_force}"
             ),
-            Fate::Removed => format!("{manager} owned {what}; they were taken over and removed: {names}"),
-            Fate::WouldBeRemoved => format!("{manager} owns {what}; they would be taken over and removed: {names}"),
+            ForeignFieldOutcome::Removed => {
+                format!("{manager} owned {what}; they were taken over and removed: {names}")
+            }
+            ForeignFieldOutcome::WouldBeRemoved => {
+                format!("{manager} owns {what}; they would be taken over and removed: {names}")
+            }
         }
     };
     by_manager.into_iter().map(warning).collect()

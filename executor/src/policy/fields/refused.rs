@@ -5,33 +5,35 @@
 
 use serde_json::Value;
 
-use crate::policy::responses::{classify, failure::Cause};
+use crate::policy::responses::{classify, failure::FailureCause};
 
 /// Removes the nulls that a refusal names, and returns their fields.
-pub(crate) fn drop_nulls<'c>(manifest: &mut Value, causes: &'c [Cause]) -> Vec<&'c str> {
-    causes.iter().filter(|it| remove(manifest, it, Value::is_null)).map(|it| it.field.as_str()).collect()
+pub(crate) fn drop_nulls<'c>(manifest: &mut Value, causes: &'c [FailureCause]) -> Vec<&'c str> {
+    causes.iter().filter(|cause| remove(manifest, cause, Value::is_null)).map(|cause| cause.field.as_str()).collect()
 }
 
 /// Removes the fields that a refusal calls unknown, and returns them.
-pub(crate) fn drop_unknown<'c>(manifest: &mut Value, causes: &'c [Cause]) -> Vec<&'c str> {
-    let unknown = causes.iter().filter(|it| it.message == classify::UNKNOWN_FIELD);
-    unknown.filter(|it| remove(manifest, it, |_| true)).map(|it| it.field.as_str()).collect()
+pub(crate) fn drop_unknown<'c>(manifest: &mut Value, causes: &'c [FailureCause]) -> Vec<&'c str> {
+    let unknown = causes.iter().filter(|cause| cause.message == classify::UNKNOWN_FIELD);
+    unknown.filter(|cause| remove(manifest, cause, |_| true)).map(|cause| cause.field.as_str()).collect()
 }
 
 /// Returns JSON pointers to the empty maps and lists that a refusal names.
-pub(crate) fn empty(manifest: &Value, causes: &[Cause]) -> Vec<String> {
-    let is_empty =
-        |it: &Value| it.as_object().is_some_and(|it| it.is_empty()) || it.as_array().is_some_and(Vec::is_empty);
+pub(crate) fn empty(manifest: &Value, causes: &[FailureCause]) -> Vec<String> {
+    let is_empty = |value: &Value| {
+        value.as_object().is_some_and(|map| map.is_empty()) || value.as_array().is_some_and(Vec::is_empty)
+    };
     // The items of a list may have other positions in the live object.
-    let pointers = causes.iter().filter(|it| !it.field.contains('[')).filter_map(|it| locate(manifest, &it.field));
+    let pointers =
+        causes.iter().filter(|cause| !cause.field.contains('[')).filter_map(|cause| locate(manifest, &cause.field));
     pointers.filter(|pointer| manifest.pointer(pointer).is_some_and(is_empty)).collect()
 }
 
-fn remove(manifest: &mut Value, cause: &Cause, is_meant: fn(&Value) -> bool) -> bool {
-    let pointer = locate(manifest, &cause.field).filter(|it| manifest.pointer(it).is_some_and(is_meant));
-    let Some((holder, key)) = pointer.as_deref().and_then(|it| it.rsplit_once('/')) else { return false };
+fn remove(manifest: &mut Value, cause: &FailureCause, is_meant: fn(&Value) -> bool) -> bool {
+    let pointer = locate(manifest, &cause.field).filter(|pointer| manifest.pointer(pointer).is_some_and(is_meant));
+    let Some((holder, key)) = pointer.as_deref().and_then(|pointer| pointer.rsplit_once('/')) else { return false };
     let holder = manifest.pointer_mut(holder).and_then(Value::as_object_mut);
-    holder.and_then(|it| it.shift_remove(&key.replace("~1", "/").replace("~0", "~"))).is_some()
+    holder.and_then(|holder| holder.shift_remove(&key.replace("~1", "/").replace("~0", "~"))).is_some()
 }
 
 /// Returns the JSON pointer of a field such as `spec.ports[0].name` or `spec.containers[name="a"].image`.
@@ -41,7 +43,7 @@ fn locate(value: &Value, field: &str) -> Option<String> {
         // Keys can have dots, so the field cannot be split beforehand.
         Value::Object(map) => map.iter().find_map(|(key, value)| {
             let rest = field.strip_prefix('.').unwrap_or(field).strip_prefix(key.as_str());
-            let below = locate(value, rest.filter(|it| it.is_empty() || it.starts_with(['.', '[']))?)?;
+            let below = locate(value, rest.filter(|rest| rest.is_empty() || rest.starts_with(['.', '[']))?)?;
             Some(format!("/{}{below}", key.replace('~', "~0").replace('/', "~1")))
         }),
         Value::Array(items) => {
@@ -49,7 +51,8 @@ fn locate(value: &Value, field: &str) -> Option<String> {
             // A key that the item lacks has its default, as `protocol` does.
             let has = |item: &Value, pair: &str| {
                 let (key, text) = pair.split_once('=').unwrap_or((pair, ""));
-                item.get(key).is_none_or(|it| serde_json::from_str::<Value>(text).is_ok_and(|wanted| wanted == *it))
+                item.get(key)
+                    .is_none_or(|actual| serde_json::from_str::<Value>(text).is_ok_and(|wanted| wanted == *actual))
             };
             let by_keys = || items.iter().position(|item| selector.split(',').all(|pair| has(item, pair)));
             let index = selector.parse().ok().or_else(by_keys)?;
@@ -67,10 +70,13 @@ mod tests {
 
     #[test]
     fn only_what_the_refusal_names_is_found() {
-        let cause =
-            |field: &str, message: &str| Cause { field: field.into(), reason: String::new(), message: message.into() };
-        let causes =
-            ["spec.a.b/c", "spec.list[0].x", "spec.list[2]", "spec.map", "spec.text"].map(|it| cause(it, "invalid"));
+        let cause = |field: &str, message: &str| FailureCause {
+            field: field.into(),
+            reason: String::new(),
+            message: message.into(),
+        };
+        let causes = ["spec.a.b/c", "spec.list[0].x", "spec.list[2]", "spec.map", "spec.text"]
+            .map(|field| cause(field, "invalid"));
         let list = json!([{"name": "a", "x": null, "y": 1}, {"name": "b", "y": 1}, null]);
         let mut manifest =
             json!({"spec": {"a": 1, "a.b/c": null, "allowed": null, "list": list, "map": {}, "more": {}, "text": ""}});

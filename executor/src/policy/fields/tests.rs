@@ -2,7 +2,7 @@ use proptest::{prelude::*, test_runner::RngSeed};
 use serde_json::json;
 
 use super::{
-    others::{Fate, Taken},
+    others::{ForeignFieldOutcome, TakeoverManagers},
     *,
 };
 
@@ -26,7 +26,7 @@ fn adjusted(mut manifest: Value, live: &Value, pointers: &str) -> Value {
     manifest
 }
 
-fn head(manifest: &Value) -> Head {
+fn head(manifest: &Value) -> ManifestHead {
     serde_json::from_value(manifest.clone()).unwrap()
 }
 
@@ -103,16 +103,16 @@ fn what_a_former_tool_alone_owns_is_named_without_its_defaults() {
     let of_operator = json!({"f:spec": {"f:b": {}, "f:c": {}}});
     let object =
         owned(object, &[(OURS, json!({"f:spec": {"f:a": {}}})), ("helm", of_helm), ("operator", of_operator.clone())]);
-    let (go, stay) = Taken { named: &[], forces: true, has_kubectl: false }.undeclared(&object, OURS, &[]);
-    let warnings = others::warnings(&stay, Fate::Stay);
+    let (go, stay) = TakeoverManagers { named: &[], forces: true, has_kubectl: false }.undeclared(&object, OURS, &[]);
+    let warnings = others::warnings(&stay, ForeignFieldOutcome::Stay);
     assert!(go.is_empty() && warnings.len() == 1, "{warnings:?}");
     assert!(
         warnings[0].starts_with("helm owns") && warnings[0].contains(": spec.b, spec.env[name=OLD];"),
         "{warnings:?}"
     );
 
-    let taken = Taken { named: &["helm".into()], forces: false, has_kubectl: false };
-    let warnings = others::warnings(&taken.undeclared(&object, OURS, &[]).0, Fate::Removed);
+    let taken = TakeoverManagers { named: &["helm".into()], forces: false, has_kubectl: false };
+    let warnings = others::warnings(&taken.undeclared(&object, OURS, &[]).0, ForeignFieldOutcome::Removed);
     assert!(warnings[0].ends_with("removed: spec.env[name=OLD]"), "{warnings:?}");
     let owners = taken.owners(&object, OURS, None);
     assert_eq!(owners[0], entry("operator", &of_operator));

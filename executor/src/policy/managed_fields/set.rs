@@ -94,7 +94,7 @@ pub(crate) fn part(fields: &Fields, others: &[&Fields], value: &Value) -> Option
             members.collect::<Map<_, _>>().into()
         }
         Value::Array(items) => {
-            let members = Members::read(fields);
+            let members = ListMembers::read(fields);
             let items = items.iter().filter_map(|item| {
                 let (member, fields) = members.find(item)?;
                 let mut part = part(fields, &below(others, member), item)?;
@@ -110,13 +110,13 @@ pub(crate) fn part(fields: &Fields, others: &[&Fields], value: &Value) -> Option
 }
 
 /// The members of a list whose items are owned one by one.
-pub(crate) struct Members<'a> {
+pub(crate) struct ListMembers<'a> {
     /// Names of the fields that identify an item; empty if the items are scalars.
     names: Vec<String>,
     by_key: HashMap<String, (&'a str, &'a Fields)>,
 }
 
-impl<'a> Members<'a> {
+impl<'a> ListMembers<'a> {
     pub(crate) fn read(fields: &'a Fields) -> Self {
         let mut members = Self { names: Vec::new(), by_key: HashMap::new() };
         for (member, below) in fields {

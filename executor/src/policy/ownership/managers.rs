@@ -7,16 +7,16 @@ use serde_json::Value;
 
 use super::{Instance, MANAGER, Owner, is_of_a_design, tracking::user_key};
 use crate::{
-    policy::managed_fields::{Entries, Entry, entries, set},
+    policy::managed_fields::{Entries, ManagedFieldsEntry, entries, set},
     wire::Metadata,
 };
 
 /// Returns the entries of the managed fields that should be part of `manager`'s apply, if its design owns the object.
-pub(crate) fn former<'a>(object: &'a Value, manager: &'a str) -> impl Iterator<Item = Entry<'a>> {
+pub(crate) fn former<'a>(object: &'a Value, manager: &'a str) -> impl Iterator<Item = ManagedFieldsEntry<'a>> {
     entries(object).filter(move |entry| is_former(*entry, object, manager))
 }
 
-fn is_former(entry: Entry<'_>, object: &Value, manager: &str) -> bool {
+fn is_former(entry: ManagedFieldsEntry<'_>, object: &Value, manager: &str) -> bool {
     let name = entry.manager;
     let is_user = || name.strip_prefix(MANAGER).is_some_and(|id| !object["metadata"]["labels"][user_key(id)].is_null());
     entry.is_of_object() && if name == manager { !entry.is_apply() } else { is_of_a_design(name) && !is_user() }

@@ -11,7 +11,7 @@ use super::Instance;
 use crate::{plan::kind::group, policy::proof::TRACKING, wire::Metadata};
 
 /// Prefix of the label and the annotation of a design that uses an object without owning it. The design's id follows. The label
-/// lets the design find the object again; the annotation holds a [`User`].
+/// lets the design find the object again; the annotation holds a [`SharingDesign`].
 pub(crate) const USERS: &str = "users.switchyard.dev/";
 
 /// Value of the tracking annotation: `id:instance:default namespaces:origin:group/Kind:namespace/name`.
@@ -32,7 +32,7 @@ pub(crate) struct Tracking {
 /// A design that uses an object without owning it, with the annotations that the object gets if it passes to that design.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct User {
+pub(crate) struct SharingDesign {
     pub(crate) tracking: Tracking,
     pub(crate) component: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -53,7 +53,7 @@ impl Tracking {
     /// Returns the record for a write. Deployments with other default namespaces that the `present` record has stay in it.
     pub(crate) fn new(instance: &Instance, origin: &str, object: String, present: Option<&Self>) -> Self {
         let present = present.filter(|present| present.names(&instance.id, &object));
-        let mut default_namespaces = present.map(|it| it.default_namespaces.clone()).unwrap_or_default();
+        let mut default_namespaces = present.map(|present| present.default_namespaces.clone()).unwrap_or_default();
         default_namespaces.insert(instance.default_namespace.clone());
         Self {
             id: instance.id.clone(),
@@ -71,8 +71,8 @@ impl Tracking {
 
     /// Returns the record of a design, as the owner or a user of the object.
     pub(crate) fn of(id: &str, metadata: &Metadata, object: &str) -> Option<Self> {
-        let users = User::all(metadata, object).map(|user| user.tracking);
-        Self::on(metadata).into_iter().chain(users).find(|it| it.names(id, object))
+        let users = SharingDesign::all(metadata, object).map(|user| user.tracking);
+        Self::on(metadata).into_iter().chain(users).find(|tracking| tracking.names(id, object))
     }
 
     /// Reads a record. One that is damaged names no object.
@@ -111,7 +111,7 @@ impl From<Tracking> for String {
     }
 }
 
-impl User {
+impl SharingDesign {
     /// Returns the users of the object with this address, in the order of their ids.
     pub(crate) fn all<'a>(metadata: &'a Metadata, object: &'a str) -> impl Iterator<Item = Self> + 'a {
         metadata.annotations.iter().filter_map(move |(key, value)| {

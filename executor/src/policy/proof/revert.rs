@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::{others::with_changes_of_others, target::target};
 use crate::policy::managed_fields::{
-    BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Entry, Fields, applied_by, entries,
+    BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by, entries,
     set::{common, part, sole, unite},
 };
 
@@ -34,14 +34,14 @@ pub fn manifest(before: &Value, now: &Value, manager: &str) -> Value {
 pub(crate) fn manifest_with(before: &Value, now: &Value, manager: &str, taken_over: &[String]) -> Value {
     let then = fields_of(before, manager);
     let mut ours = then.cloned().unwrap_or_default();
-    let known: Vec<_> = then.into_iter().chain(others(now, manager).filter_map(Entry::fields)).collect();
+    let known: Vec<_> = then.into_iter().chain(others(now, manager).filter_map(ManagedFieldsEntry::fields)).collect();
     unite(&mut ours, &fields_of(now, manager).map(|fields| sole(fields, &known)).unwrap_or_default());
     // If the run took over the fields of a manager, its whole entry is gone.
     let taken_over = taken_over.iter().map(String::as_str).chain([CLIENT_SIDE]);
     for name in taken_over.filter(|name| of(now, name).next().is_none()) {
         of(before, name).for_each(|taken| unite(&mut ours, &sole(taken, &known)));
     }
-    let others: Vec<_> = others(before, manager).filter_map(Entry::fields).collect();
+    let others: Vec<_> = others(before, manager).filter_map(ManagedFieldsEntry::fields).collect();
     // At the root, an empty set means that nothing is ours.
     let manifest = if ours.is_empty() { None } else { part(&ours, &others, before) };
     let mut manifest = manifest.unwrap_or_else(|| json!({}));
@@ -61,11 +61,11 @@ pub(crate) fn manifest_with(before: &Value, now: &Value, manager: &str, taken_ov
 pub fn owners(before: &Value, written: &Value, now: &Value, manager: &str) -> Option<Value> {
     let had_none = entries(before).next().is_none();
     // The entry of a repair, whose fields go back to their former owners or to none.
-    let is_repair = |entry: &Entry<'_>| entry.manager == manager && entry.is_update();
+    let is_repair = |entry: &ManagedFieldsEntry<'_>| entry.manager == manager && entry.is_update();
     let mut owners = Entries::of(now, |entry| !(is_repair(&entry) || had_none && entry.manager == BEFORE_FIRST_APPLY));
     // Fields without a value have an owner too, but are not in the manifest.
     let mut ours = fields_of(now, manager).cloned().unwrap_or_default();
-    let repaired = entries(now).find(is_repair).and_then(Entry::fields);
+    let repaired = entries(now).find(is_repair).and_then(ManagedFieldsEntry::fields);
     fields_of(written, manager).into_iter().chain(repaired).for_each(|more| unite(&mut ours, more));
     for entry in others(before, manager) {
         let taken = common(entry.fields()?, &ours);
@@ -82,13 +82,15 @@ fn fields_of<'a>(object: &'a Value, manager: &str) -> Option<&'a Fields> {
 }
 
 /// Returns all entries but that of the manager's apply.
-fn others<'a>(object: &'a Value, manager: &str) -> impl Iterator<Item = Entry<'a>> {
+fn others<'a>(object: &'a Value, manager: &str) -> impl Iterator<Item = ManagedFieldsEntry<'a>> {
     entries(object).filter(move |entry| !entry.is_applied_by(manager))
 }
 
 /// Returns the fields that a manager has in the object itself, by any operation.
 fn of<'a>(object: &'a Value, manager: &str) -> impl Iterator<Item = &'a Fields> {
-    entries(object).filter(move |entry| entry.manager == manager && entry.is_of_object()).filter_map(Entry::fields)
+    entries(object)
+        .filter(move |entry| entry.manager == manager && entry.is_of_object())
+        .filter_map(ManagedFieldsEntry::fields)
 }
 
 #[cfg(test)]

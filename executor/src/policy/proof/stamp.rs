@@ -39,13 +39,13 @@ pub struct Stamped {
 }
 
 #[derive(Deserialize)]
-struct Object<'a> {
+struct RawObject<'a> {
     #[serde(borrow)]
     metadata: &'a RawValue,
 }
 
 #[derive(Deserialize)]
-struct Metadata<'a> {
+struct RawMetadata<'a> {
     #[serde(borrow, default, deserialize_with = "even_null")]
     annotations: Option<&'a RawValue>,
 }
@@ -77,12 +77,12 @@ impl Stamp {
         let place = |raw: &RawValue| raw.get().as_ptr() as usize - text.as_ptr() as usize;
         // serde accepts lists for structs too.
         let is_map = |text: &str| text.trim_start().starts_with('{');
-        let Object { metadata } = serde_json::from_str(text).ok().filter(|_| is_map(text))?;
+        let RawObject { metadata } = serde_json::from_str(text).ok().filter(|_| is_map(text))?;
         let metadata_at = place(metadata);
         if !is_map(metadata.get()) {
             return None;
         }
-        let Metadata { annotations } = serde_json::from_str(metadata.get()).ok()?;
+        let RawMetadata { annotations } = serde_json::from_str(metadata.get()).ok()?;
         let mut version = None;
         let (at, around) = match annotations {
             None if is_empty(metadata.get()) => (metadata_at + 1, (r#""annotations":{"#, "}")),
@@ -137,7 +137,7 @@ impl Stamp {
     pub(crate) fn tracked(&self, schema: Option<&str>, tracking: Option<&str>) -> Stamped {
         let digest = schema.map(|schema| self.digest_under(schema));
         let applied = digest.as_ref().map(|digest| format!("\"{APPLIED}\":\"{digest}\"")).unwrap_or_default();
-        let tracking = tracking.map(|it| format!("\"{TRACKING}\":{}", Value::from(it))).unwrap_or_default();
+        let tracking = tracking.map(|tracking| format!("\"{TRACKING}\":{}", Value::from(tracking))).unwrap_or_default();
         let entries = [&applied, &self.depends_on, &tracking].into_iter().filter(|entry| !entry.is_empty());
         let parts: Vec<&str> = entries.flat_map(|entry| [",", entry]).skip(1).collect();
         let manifest = if parts.is_empty() { self.manifest.clone() } else { self.insert(&parts) };

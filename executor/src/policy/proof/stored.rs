@@ -34,12 +34,12 @@ const KEYED: [&str; 8] = [
 
 /// The last two keys of a path. List items have those of their list.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Field<'a> {
+pub(super) struct PathSuffix<'a> {
     parent: &'a str,
     name: &'a str,
 }
 
-impl<'a> Field<'a> {
+impl<'a> PathSuffix<'a> {
     pub(super) fn below(self, name: &'a str) -> Self {
         Self { parent: self.name, name }
     }
@@ -47,11 +47,11 @@ impl<'a> Field<'a> {
 
 /// The rules for the kinds of one group.
 #[derive(Clone, Copy)]
-pub(super) struct Rules {
+pub(super) struct NormalizationRules {
     drops_empty: bool,
 }
 
-impl Rules {
+impl NormalizationRules {
     /// Returns `None` for a group that has no rules.
     pub(super) fn of(api_version: &str) -> Option<Self> {
         let drops_empty = WORKLOADS.contains(&group(api_version));
@@ -59,7 +59,7 @@ impl Rules {
     }
 
     /// Reports whether this value is not stored.
-    pub(super) fn drops(self, Field { parent, name }: Field<'_>, sent: &Value) -> bool {
+    pub(super) fn drops(self, PathSuffix { parent, name }: PathSuffix<'_>, sent: &Value) -> bool {
         match (name, sent) {
             (_, Value::Null) => true,
             ("hostIPC" | "hostNetwork" | "hostPID" | "readOnly" | "stdin" | "tty", Value::Bool(false)) => true,
@@ -78,7 +78,7 @@ impl Rules {
     }
 
     /// Reports whether this value is neither stored nor owned.
-    pub(super) fn ignores(self, Field { parent, name }: Field<'_>, sent: &Value) -> bool {
+    pub(super) fn ignores(self, PathSuffix { parent, name }: PathSuffix<'_>, sent: &Value) -> bool {
         self.drops_empty
             && matches!(parent, "spec" | "containers" | "initContainers")
             && KEYED.contains(&name)
@@ -86,7 +86,7 @@ impl Rules {
     }
 
     /// Reports whether a field that `holder` lacks gets this value. Only fields of values that are owned as a whole matter.
-    pub(super) fn fills_in(self, Field { parent, name }: Field<'_>, holder: &Value, held: &Value) -> bool {
+    pub(super) fn fills_in(self, PathSuffix { parent, name }: PathSuffix<'_>, holder: &Value, held: &Value) -> bool {
         match (parent, name) {
             ("fieldRef" | "volumeClaimTemplates", "apiVersion") => held == "v1",
             ("resourceFieldRef", "divisor") => held == "0",
@@ -99,7 +99,7 @@ impl Rules {
             ("volumeClaimTemplates", "status") => *held == serde_json::json!({"phase": "Pending"}),
             ("strategy" | "updateStrategy", "type") => held == "RollingUpdate",
             ("strategy" | "updateStrategy", "rollingUpdate") => held.as_object().is_some_and(|update| {
-                update.iter().all(|(key, it)| self.fills_in(Field { parent: name, name: key }, held, it))
+                update.iter().all(|(key, setting)| self.fills_in(PathSuffix { parent: name, name: key }, held, setting))
             }),
             ("rollingUpdate", "maxSurge") => held == "25%" || held == 0,
             ("rollingUpdate", "maxUnavailable") => held == "25%" || held == 1,
@@ -111,7 +111,7 @@ impl Rules {
     }
 
     /// Reports whether `held` is the spelling in which `sent` is stored.
-    pub(super) fn respells(self, Field { parent, name }: Field<'_>, sent: &Value, held: &Value) -> bool {
+    pub(super) fn respells(self, PathSuffix { parent, name }: PathSuffix<'_>, sent: &Value, held: &Value) -> bool {
         let is_quantity = matches!(parent, "limits" | "requests" | "hard" | "capacity")
             || matches!((parent, name), ("emptyDir", "sizeLimit") | ("resourceFieldRef", "divisor"));
         let is_spelling_of = |text: &str| quantity::canonical(text).is_some_and(|stored| *held == stored);
@@ -132,7 +132,7 @@ impl Rules {
                 ("creationTimestamp" | "rules", held) => held.is_null(),
                 ("metadata" | "resources", Value::Object(map)) => map.values().all(Value::is_null),
                 ("replicas", held) => held == 1,
-                ("rollingUpdate", held) => self.fills_in(Field { parent, name }, sent, held),
+                ("rollingUpdate", held) => self.fills_in(PathSuffix { parent, name }, sent, held),
                 _ => is_default_text(),
             },
             _ => false,

@@ -141,7 +141,8 @@ fn fields_of<'a>(fields: &'a mut Value, path: &str) -> &'a mut Map<String, Value
 fn what_is_as_it_was_applied_is_proven_whatever_the_api_server_filled_in() {
     assert_eq!(deployed().verdict(), Ok(()));
     // The time of an entry is optional, and is ignored.
-    let later = deployed().edit(|it| it["metadata"]["managedFields"][1]["time"] = json!("2030-01-01T00:00:00Z"));
+    let later =
+        deployed().edit(|object| object["metadata"]["managedFields"][1]["time"] = json!("2030-01-01T00:00:00Z"));
     assert_eq!(later.verdict(), Ok(()));
 }
 
@@ -173,15 +174,16 @@ fn items_that_another_reordered_are_not_proven_though_no_managed_field_tells() {
 
 #[test]
 fn a_field_that_was_edited_and_restored_is_not_proven_since_it_is_ours_no_more() {
-    let edited = deployed().edit_fields(|it| _ = fields_of(it, "/k:{\"name\":\"web\"}").shift_remove("f:image"));
+    let edited =
+        deployed().edit_fields(|fields| _ = fields_of(fields, "/k:{\"name\":\"web\"}").shift_remove("f:image"));
     assert_eq!(edited.verdict(), Err(Unproven::Ownership));
-    let item = deployed().edit_fields(|it| _ = fields_of(it, "").shift_remove("k:{\"name\":\"side\"}"));
+    let item = deployed().edit_fields(|fields| _ = fields_of(fields, "").shift_remove("k:{\"name\":\"side\"}"));
     assert_eq!(item.verdict(), Err(Unproven::Ownership));
     // Recreated by another manager, who left the image to us.
-    let anew = deployed().edit_fields(|it| _ = fields_of(it, "/k:{\"name\":\"side\"}").shift_remove("."));
+    let anew = deployed().edit_fields(|fields| _ = fields_of(fields, "/k:{\"name\":\"side\"}").shift_remove("."));
     assert_eq!(anew.verdict(), Err(Unproven::Ownership));
-    let set = deployed().edit_fields(|it| {
-        it["f:metadata"]["f:finalizers"].as_object_mut().unwrap().shift_remove("v:\"a/b\"");
+    let set = deployed().edit_fields(|fields| {
+        fields["f:metadata"]["f:finalizers"].as_object_mut().unwrap().shift_remove("v:\"a/b\"");
     });
     assert_eq!(set.verdict(), Err(Unproven::Ownership));
 }
@@ -212,7 +214,7 @@ fn raw_string_data_is_not_proven_whatever_data_holds() {
 }
 
 #[test]
-fn a_definition_that_has_changed_makes_all_of_its_objects_unproven() {
+fn a_crd_that_has_changed_makes_all_of_its_objects_unproven() {
     // The new schema may own a map as a whole or drop a field. Neither the object nor its managed fields show that.
     let mut case = deployed();
     case.stamped = Stamp::new(&Bytes::from(web().to_string())).unwrap().put("schema with an atomic map");
@@ -293,7 +295,7 @@ fn quantities_in_a_spelling_that_no_api_server_stores_are_not_proven() {
 
 #[test]
 fn an_object_that_was_applied_in_another_version_is_not_proven() {
-    let case = deployed().edit(|it| it["metadata"]["managedFields"][1]["apiVersion"] = json!("apps/v1beta2"));
+    let case = deployed().edit(|object| object["metadata"]["managedFields"][1]["apiVersion"] = json!("apps/v1beta2"));
     assert_eq!(case.verdict(), Err(Unproven::OtherVersion));
 }
 
@@ -368,7 +370,7 @@ fn values_of_custom_resources_are_not_converted() {
     for (key, sent, stored, _) in converted() {
         let api_version = "example.com/v1";
         let Case { stamped, object } = stored_as(key, &sent, &stored)
-            .edit(|it| it["metadata"]["managedFields"][1]["apiVersion"] = json!(api_version));
+            .edit(|object| object["metadata"]["managedFields"][1]["apiVersion"] = json!(api_version));
         assert!(prove(&Wanted { manager: MANAGER, api_version, stamped: &stamped }, &object).is_err(), "{key}: {sent}");
     }
 }
@@ -377,16 +379,17 @@ fn values_of_custom_resources_are_not_converted() {
 fn an_empty_list_without_an_owner_is_proven_only_if_it_is_merged_by_key() {
     let unowned = |key: &str| {
         let case = stored_as(key, &json!([]), &Value::Null);
-        case.edit_fields(|it| _ = fields_of(it, "/k:{\"name\":\"web\"}").shift_remove(&format!("f:{key}"))).verdict()
+        case.edit_fields(|fields| _ = fields_of(fields, "/k:{\"name\":\"web\"}").shift_remove(&format!("f:{key}")))
+            .verdict()
     };
     assert_eq!((unowned("env"), unowned("args")), (Ok(()), Err(Unproven::Ownership)));
 }
 
 #[test]
 fn what_is_being_deleted_is_not_proven() {
-    let case = deployed().edit(|it| it["metadata"]["deletionTimestamp"] = json!("2026-12-01T00:00:00Z"));
+    let case = deployed().edit(|object| object["metadata"]["deletionTimestamp"] = json!("2026-12-01T00:00:00Z"));
     assert_eq!(case.verdict(), Err(Unproven::BeingDeleted));
-    let case = deployed().edit(|it| it["metadata"]["deletionTimestamp"] = json!(null));
+    let case = deployed().edit(|object| object["metadata"]["deletionTimestamp"] = json!(null));
     assert_eq!(case.verdict(), Ok(()));
 }
 

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::{
     DESIGN_VERSION, Unproven,
-    stored::{Field, Rules},
+    stored::{NormalizationRules, PathSuffix},
 };
 use crate::policy::managed_fields::{Fields, member, set::below};
 
@@ -24,9 +24,9 @@ enum Level {
 }
 
 /// Corresponding parts of manifest, entry and object.
-struct Part<'a> {
+struct ComparedNode<'a> {
     level: Level,
-    field: Field<'a>,
+    field: PathSuffix<'a>,
     manifest: &'a Value,
     fields: &'a Fields,
     /// The same part of other entries, for those that have it.
@@ -39,9 +39,10 @@ pub(super) fn walk<'a>(
     fields: &'a Fields,
     others: Vec<&'a Fields>,
     object: &'a Value,
-    rules: Option<Rules>,
+    rules: Option<NormalizationRules>,
 ) -> Result<(), Unproven> {
-    let mut pending = vec![Part { level: Level::Root, field: Field::default(), manifest, fields, others, object }];
+    let mut pending =
+        vec![ComparedNode { level: Level::Root, field: PathSuffix::default(), manifest, fields, others, object }];
     while let Some(part) = pending.pop() {
         if part.fields.is_empty() {
             // A leaf: the value is ours as a whole.
@@ -60,11 +61,11 @@ pub(super) fn walk<'a>(
 }
 
 fn members<'a>(
-    map: &Part<'a>,
+    map: &ComparedNode<'a>,
     manifest: &'a Map<String, Value>,
     object: &'a Map<String, Value>,
-    rules: Option<Rules>,
-    pending: &mut Vec<Part<'a>>,
+    rules: Option<NormalizationRules>,
+    pending: &mut Vec<ComparedNode<'a>>,
 ) -> Result<(), Unproven> {
     let mut found = usize::from(member::has_itself(map.fields));
     let mut buffer = String::new();
@@ -102,14 +103,19 @@ fn members<'a>(
                 _ => return Err(Unproven::Value),
             }
         }
-        pending.push(Part { level, field, manifest: value, fields, others, object: held });
+        pending.push(ComparedNode { level, field, manifest: value, fields, others, object: held });
     }
     // Otherwise we own members that the manifest lacks, and applying it would release them.
     if found == map.fields.len() { Ok(()) } else { Err(Unproven::Ownership) }
 }
 
 /// Checks that both are the same JSON, without nulls and floats, or that the rules turn the one into the other.
-fn same<'a>(field: Field<'a>, manifest: &'a Value, object: &'a Value, rules: Option<Rules>) -> Result<(), Unproven> {
+fn same<'a>(
+    field: PathSuffix<'a>,
+    manifest: &'a Value,
+    object: &'a Value,
+    rules: Option<NormalizationRules>,
+) -> Result<(), Unproven> {
     let mut pending = Vec::new();
     let mut next = Some((field, manifest, object));
     while let Some((field, manifest, object)) = next {

@@ -3,15 +3,15 @@
 use serde_json::Value;
 
 use super::{
-    State,
-    cause::Cause,
+    ReadinessState,
+    cause::PodProblem,
     containers::Container,
-    pods::{Culprit, Role},
+    pods::{Culprit, PodRole},
     status::{condition, describe, is_behind, list, text},
 };
 use crate::plan::kind::group;
 
-pub(super) fn judge(object: &Value, generation: i64) -> State {
+pub(super) fn judge(object: &Value, generation: i64) -> ReadinessState {
     match (group(text(&object["apiVersion"])), text(&object["kind"])) {
         ("apps", "Deployment") => once_observed(object, deployment),
         ("apps", "StatefulSet") => once_observed(object, stateful_set),
@@ -23,12 +23,12 @@ pub(super) fn judge(object: &Value, generation: i64) -> State {
         ("", "PersistentVolume") => phase(object, &["Available", "Bound", "Released"], &["Failed"]),
         ("", "Namespace") => phase(object, &["Active"], &[]),
         ("", "Service") => service(object),
-        ("apiextensions.k8s.io", "CustomResourceDefinition") => definition(object),
+        ("apiextensions.k8s.io", "CustomResourceDefinition") => crd(object),
         ("apiregistration.k8s.io", "APIService") => {
-            by_condition(object, "Available", generation).unwrap_or(State::Silent)
+            by_condition(object, "Available", generation).unwrap_or(ReadinessState::Silent)
         }
         // The other kinds work once they are stored.
-        _ => by_condition(object, "Ready", generation).unwrap_or(State::Ready),
+        _ => by_condition(object, "Ready", generation).unwrap_or(ReadinessState::Ready),
     }
 }
 
@@ -39,7 +39,7 @@ fn is_job(object: &Value) -> bool {
 /// Reports whether the object is a Job that has ended. Its result stands even if it is deleted. That of a Pod does not: its
 /// containers may have ended because of the deletion.
 pub(crate) fn has_ended(object: &Value) -> bool {
-    let is = |kind: &str| condition(object, kind).is_some_and(|it| it["status"] == "True");
+    let is = |kind: &str| condition(object, kind).is_some_and(|condition| condition["status"] == "True");
     is_job(object) && (is("Complete") || is("Failed"))
 }
 
@@ -85,15 +85,15 @@ pub(crate) fn idleness(object: &Value) -> Option<Idle> {
     if is_not_updated { Some(Idle::NotUpdated) } else { None }
 }
 
-fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<State> {
+fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<ReadinessState> {
     let condition = condition(object, kind)?;
     Some(match condition["status"] == "True" && !is_behind(condition, generation) {
-        true => State::Ready,
-        false => State::Progressing(describe(condition)),
+        true => ReadinessState::Ready,
+        false => ReadinessState::Progressing(describe(condition)),
     })
 }
 
-fn deployment(object: &Value) -> State {
+fn deployment(object: &Value) -> ReadinessState {
     let wanted = count(object, "spec", "replicas", 1);
     let [updated, all, available] =
         ["updatedReplicas", "replicas", "availableReplicas"].map(|field| count(object, "status", field, 0));
@@ -106,12 +106,12 @@ fn deployment(object: &Value) -> State {
     } else if let Some(surplus) = surplus(object) {
         surplus
     } else {
-        return State::Ready;
+        return ReadinessState::Ready;
     };
     let waits = if object["spec"]["paused"] == true { format!("{waits}; it is paused") } else { waits };
-    match condition(object, "Progressing").filter(|it| it["reason"] == "ProgressDeadlineExceeded") {
-        Some(given_up) => State::Stalled(with_replica_failure(object, describe(given_up))),
-        None => State::Progressing(with_replica_failure(object, waits)),
+    match condition(object, "Progressing").filter(|progressing| progressing["reason"] == "ProgressDeadlineExceeded") {
+        Some(given_up) => ReadinessState::Stalled(with_replica_failure(object, describe(given_up))),
+        None => ReadinessState::Progressing(with_replica_failure(object, waits)),
     }
 }
 
@@ -124,133 +124,135 @@ fn surplus(object: &Value) -> Option<String> {
 
 /// Adds why pods cannot be created, such as a quota.
 fn with_replica_failure(object: &Value, text: String) -> String {
-    match condition(object, "ReplicaFailure").filter(|it| it["status"] == "True") {
+    match condition(object, "ReplicaFailure").filter(|failure| failure["status"] == "True") {
         Some(why) => format!("{text}; {}", describe(why)),
         None => text,
     }
 }
 
-fn stateful_set(object: &Value) -> State {
+fn stateful_set(object: &Value) -> ReadinessState {
     let wanted = count(object, "spec", "replicas", 1);
     let ready = count(object, "status", "readyReplicas", 0);
     if ready < wanted {
-        return State::Progressing(format!("{ready} of {wanted} replicas are ready"));
+        return ReadinessState::Progressing(format!("{ready} of {wanted} replicas are ready"));
     }
     // A pod is available once it has been ready for `minReadySeconds`.
     let available = count(object, "status", "availableReplicas", 0);
     if available < wanted {
-        return State::Progressing(format!("{available} of {wanted} replicas are available"));
+        return ReadinessState::Progressing(format!("{available} of {wanted} replicas are available"));
     }
     if let Some(surplus) = surplus(object) {
-        return State::Progressing(surplus);
+        return ReadinessState::Progressing(surplus);
     }
     let strategy = &object["spec"]["updateStrategy"];
     // With `OnDelete`, pods are updated only when somebody deletes them.
     if strategy["type"] == "OnDelete" {
-        return State::Ready;
+        return ReadinessState::Ready;
     }
     let kept = strategy["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
     let updated = count(object, "status", "updatedReplicas", 0);
     let due = (wanted - kept).max(0);
     // After a rollback the current revision is the wanted one, while pods may still be on another.
     if updated < due {
-        return State::Progressing(format!("{updated} of {due} replicas are updated"));
+        return ReadinessState::Progressing(format!("{updated} of {due} replicas are updated"));
     }
-    State::Ready
+    ReadinessState::Ready
 }
 
-fn daemon_set(object: &Value) -> State {
+fn daemon_set(object: &Value) -> ReadinessState {
     let wanted = count(object, "status", "desiredNumberScheduled", 0);
     let updated = count(object, "status", "updatedNumberScheduled", 0);
     let available = count(object, "status", "numberAvailable", 0);
     if object["spec"]["updateStrategy"]["type"] != "OnDelete" && updated < wanted {
-        State::Progressing(format!("its pods are updated on {updated} of {wanted} nodes"))
+        ReadinessState::Progressing(format!("its pods are updated on {updated} of {wanted} nodes"))
     } else if available < wanted {
-        State::Progressing(format!("its pods are available on {available} of {wanted} nodes"))
+        ReadinessState::Progressing(format!("its pods are available on {available} of {wanted} nodes"))
     } else {
-        State::Ready
+        ReadinessState::Ready
     }
 }
 
-fn replicas(object: &Value) -> State {
+fn replicas(object: &Value) -> ReadinessState {
     let wanted = count(object, "spec", "replicas", 1);
     let available = count(object, "status", "availableReplicas", 0);
     match available < wanted {
-        true => {
-            State::Progressing(with_replica_failure(object, format!("{available} of {wanted} replicas are available")))
-        }
-        false => surplus(object).map_or(State::Ready, State::Progressing),
+        true => ReadinessState::Progressing(with_replica_failure(
+            object,
+            format!("{available} of {wanted} replicas are available"),
+        )),
+        false => surplus(object).map_or(ReadinessState::Ready, ReadinessState::Progressing),
     }
 }
 
 /// Judges a job, which is ready once it has completed: its dependents need its result.
-fn job(object: &Value) -> State {
-    let is = |kind: &str| condition(object, kind).filter(|it| it["status"] == "True");
+fn job(object: &Value) -> ReadinessState {
+    let is = |kind: &str| condition(object, kind).filter(|condition| condition["status"] == "True");
     if is("Complete").is_some() || is("Suspended").is_some() && object["spec"]["suspend"] == true {
-        return State::Ready;
+        return ReadinessState::Ready;
     }
     if let Some(why) = is("Failed").or_else(|| is("FailureTarget")) {
-        return State::Stalled(describe(why));
+        return ReadinessState::Stalled(describe(why));
     }
     let wanted = count(object, "spec", "completions", 1);
     let [done, failed] = ["succeeded", "failed"].map(|field| count(object, "status", field, 0));
-    State::Progressing(format!("{done} of {wanted} pods have succeeded, {failed} have failed"))
+    ReadinessState::Progressing(format!("{done} of {wanted} pods have succeeded, {failed} have failed"))
 }
 
-fn pod(object: &Value) -> State {
+fn pod(object: &Value) -> ReadinessState {
     let status = &object["status"];
     match status["phase"].as_str().unwrap_or_default() {
-        "Succeeded" => State::Ready,
-        "Failed" => State::Stalled(match status["message"].as_str() {
+        "Succeeded" => ReadinessState::Ready,
+        "Failed" => ReadinessState::Stalled(match status["message"].as_str() {
             Some(message) => format!("the pod failed: {message}"),
             None => "the pod failed".into(),
         }),
-        "Running" if condition(object, "Ready").is_some_and(|it| it["status"] == "True") => State::Ready,
+        "Running" if condition(object, "Ready").is_some_and(|ready| ready["status"] == "True") => ReadinessState::Ready,
         phase => {
             // A pod may recover from a failed image pull or a crash (case 58), so these are reported but not final.
             let phase = if phase.is_empty() { "Pending" } else { phase };
-            let cause = Cause::of(Culprit { pod: object, role: Role::Late }, Container::to_blame(object), &[]);
-            State::Progressing(cause.text(None).unwrap_or_else(|| format!("the pod is {phase}")))
+            let cause = PodProblem::of(Culprit { pod: object, role: PodRole::Late }, Container::to_blame(object), &[]);
+            ReadinessState::Progressing(cause.text(None).unwrap_or_else(|| format!("the pod is {phase}")))
         }
     }
 }
 
-fn service(object: &Value) -> State {
-    if object["spec"]["type"] == "LoadBalancer" { balanced(object) } else { State::Ready }
+fn service(object: &Value) -> ReadinessState {
+    if object["spec"]["type"] == "LoadBalancer" { balanced(object) } else { ReadinessState::Ready }
 }
 
-fn balanced(object: &Value) -> State {
+fn balanced(object: &Value) -> ReadinessState {
     match list(&object["status"]["loadBalancer"]["ingress"]).is_empty() {
-        true => State::Progressing("no load balancer has assigned it an address".into()),
-        false => State::Ready,
+        true => ReadinessState::Progressing("no load balancer has assigned it an address".into()),
+        false => ReadinessState::Ready,
     }
 }
 
-fn definition(object: &Value) -> State {
-    match condition(object, "NamesAccepted").filter(|it| it["status"] == "False") {
-        Some(refused) => State::Stalled(describe(refused)),
-        None => by_condition(object, "Established", 0).unwrap_or_else(|| State::Progressing("not established".into())),
+fn crd(object: &Value) -> ReadinessState {
+    match condition(object, "NamesAccepted").filter(|accepted| accepted["status"] == "False") {
+        Some(refused) => ReadinessState::Stalled(describe(refused)),
+        None => by_condition(object, "Established", 0)
+            .unwrap_or_else(|| ReadinessState::Progressing("not established".into())),
     }
 }
 
-fn phase(object: &Value, ready: &[&str], lost: &[&str]) -> State {
+fn phase(object: &Value, ready: &[&str], lost: &[&str]) -> ReadinessState {
     let phase = object["status"]["phase"].as_str().unwrap_or_default();
     if ready.contains(&phase) {
-        State::Ready
+        ReadinessState::Ready
     } else if lost.contains(&phase) {
-        State::Stalled(format!("it is {phase}"))
+        ReadinessState::Stalled(format!("it is {phase}"))
     } else if phase.is_empty() {
-        State::Progressing("it has no phase yet".into())
+        ReadinessState::Progressing("it has no phase yet".into())
     } else {
-        State::Progressing(format!("it is {phase}"))
+        ReadinessState::Progressing(format!("it is {phase}"))
     }
 }
 
 /// Judges a workload once its controller has observed it. These controllers always set `observedGeneration`.
-fn once_observed(object: &Value, judge: fn(&Value) -> State) -> State {
+fn once_observed(object: &Value, judge: fn(&Value) -> ReadinessState) -> ReadinessState {
     match object["status"]["observedGeneration"].is_i64() {
         true => judge(object),
-        false => State::Progressing("its controller has not observed it yet".into()),
+        false => ReadinessState::Progressing("its controller has not observed it yet".into()),
     }
 }
 
@@ -269,15 +271,15 @@ mod tests {
         json!({"apiVersion": api_version, "kind": kind, "metadata": {"generation": 2}, "spec": spec, "status": status})
     }
 
-    fn progressing(text: &str) -> State {
-        State::Progressing(text.into())
+    fn progressing(text: &str) -> ReadinessState {
+        ReadinessState::Progressing(text.into())
     }
 
-    fn stalled(text: &str) -> State {
-        State::Stalled(text.into())
+    fn stalled(text: &str) -> ReadinessState {
+        ReadinessState::Stalled(text.into())
     }
 
-    fn deployment(status: Value) -> State {
+    fn deployment(status: Value) -> ReadinessState {
         judge(&object("apps/v1", "Deployment", json!({"replicas": 3}), status))
     }
 
@@ -290,7 +292,7 @@ mod tests {
         assert_eq!(deployment(status(1, 3, 3)), progressing("1 of 3 replicas are updated"));
         assert_eq!(deployment(status(3, 4, 4)), progressing("1 old replicas have not terminated yet"));
         assert_eq!(deployment(status(3, 3, 2)), progressing("2 of 3 replicas are available"));
-        assert_eq!(deployment(status(3, 3, 3)), State::Ready);
+        assert_eq!(deployment(status(3, 3, 3)), ReadinessState::Ready);
     }
 
     /// Case 58: the wait ends when the controller reports that it has given up.
@@ -322,8 +324,8 @@ mod tests {
         assert_eq!(judge(json!({"replicas": 3}), 2, 3), progressing("2 of 3 replicas are ready"));
         assert_eq!(judge(json!({"replicas": 3}), 3, 1), progressing("1 of 3 replicas are updated"));
         assert_eq!(judge(partition.clone(), 3, 0), progressing("0 of 1 replicas are updated"));
-        assert_eq!(judge(partition, 3, 1), State::Ready);
-        assert_eq!(judge(json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}}), 3, 0), State::Ready);
+        assert_eq!(judge(partition, 3, 1), ReadinessState::Ready);
+        assert_eq!(judge(json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}}), 3, 0), ReadinessState::Ready);
     }
 
     #[test]
@@ -342,7 +344,7 @@ mod tests {
             };
             assert_eq!(judge(1, 0), progressing("0 of 1 replicas are available"), "{kind}");
             assert_eq!(judge(3, 3), progressing("it is being scaled down from 3 to 1 replicas"), "{kind}");
-            assert_eq!(judge(1, 1), State::Ready, "{kind}");
+            assert_eq!(judge(1, 1), ReadinessState::Ready, "{kind}");
         }
     }
 
@@ -355,7 +357,7 @@ mod tests {
         };
         assert_eq!(judge(1, 2), progressing("its pods are updated on 1 of 2 nodes"));
         assert_eq!(judge(2, 1), progressing("its pods are available on 1 of 2 nodes"));
-        assert_eq!(judge(2, 2), State::Ready);
+        assert_eq!(judge(2, 2), ReadinessState::Ready);
     }
 
     #[test]
@@ -375,10 +377,10 @@ mod tests {
         let judge = |status: Value| judge(&object("batch/v1", "Job", json!({"completions": 2}), status));
         let running = json!({"active": 1, "succeeded": 1, "failed": 3});
         assert_eq!(judge(running), progressing("1 of 2 pods have succeeded, 3 have failed"));
-        assert_eq!(judge(json!({"conditions": [{"type": "Complete", "status": "True"}]})), State::Ready);
+        assert_eq!(judge(json!({"conditions": [{"type": "Complete", "status": "True"}]})), ReadinessState::Ready);
         let suspended = json!({"conditions": [{"type": "Suspended", "status": "True"}]});
-        assert!(matches!(judge(suspended.clone()), State::Progressing(_)), "it has been resumed");
-        assert_eq!(super::job(&object("batch/v1", "Job", json!({"suspend": true}), suspended)), State::Ready);
+        assert!(matches!(judge(suspended.clone()), ReadinessState::Progressing(_)), "it has been resumed");
+        assert_eq!(super::job(&object("batch/v1", "Job", json!({"suspend": true}), suspended)), ReadinessState::Ready);
     }
 
     #[test]
@@ -389,7 +391,7 @@ mod tests {
             job["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
             judge(&job)
         };
-        let wanted = [State::Ready, stalled("Why"), progressing("it is being deleted")];
+        let wanted = [ReadinessState::Ready, stalled("Why"), progressing("it is being deleted")];
         assert_eq!(["Complete", "Failed", "Suspended"].map(deleted), wanted);
     }
 
@@ -403,9 +405,9 @@ mod tests {
         assert_eq!(judge(json!({"phase": "Running"})), progressing("the pod is Running"));
         assert_eq!(
             judge(json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]})),
-            State::Ready
+            ReadinessState::Ready
         );
-        assert_eq!(judge(json!({"phase": "Succeeded"})), State::Ready);
+        assert_eq!(judge(json!({"phase": "Succeeded"})), ReadinessState::Ready);
         assert_eq!(judge(json!({"phase": "Failed", "message": "evicted"})), stalled("the pod failed: evicted"));
     }
 
@@ -417,25 +419,28 @@ mod tests {
             progressing("it is Pending")
         );
         assert_eq!(judge("PersistentVolumeClaim", json!({}), json!({"phase": "Lost"})), stalled("it is Lost"));
-        assert_eq!(judge("PersistentVolumeClaim", json!({}), json!({"phase": "Bound"})), State::Ready);
-        assert_eq!(judge("Namespace", json!({}), json!({"phase": "Active"})), State::Ready);
+        assert_eq!(judge("PersistentVolumeClaim", json!({}), json!({"phase": "Bound"})), ReadinessState::Ready);
+        assert_eq!(judge("Namespace", json!({}), json!({"phase": "Active"})), ReadinessState::Ready);
         let balanced = json!({"type": "LoadBalancer"});
         let waits = progressing("no load balancer has assigned it an address");
         assert_eq!(judge("Service", balanced.clone(), json!({"loadBalancer": {}})), waits);
         let given = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}});
-        assert_eq!(judge("Service", balanced, given), State::Ready);
-        assert_eq!(judge("Service", json!({"type": "ClusterIP"}), json!({"loadBalancer": {}})), State::Ready);
+        assert_eq!(judge("Service", balanced, given), ReadinessState::Ready);
+        assert_eq!(judge("Service", json!({"type": "ClusterIP"}), json!({"loadBalancer": {}})), ReadinessState::Ready);
     }
 
     /// Case 299: an Ingress works without an address, which its controller need not assign.
     #[test]
     fn ingress_without_an_address_is_ready() {
         let status = json!({"loadBalancer": {}});
-        assert_eq!(judge(&object("networking.k8s.io/v1", "Ingress", json!({}), status)), State::Ready);
+        assert_eq!(judge(&object("networking.k8s.io/v1", "Ingress", json!({}), status)), ReadinessState::Ready);
     }
 
     #[test]
     fn autoscaler_without_a_status_is_ready() {
-        assert_eq!(judge(&object("autoscaling/v2", "HorizontalPodAutoscaler", json!({}), json!(null))), State::Ready);
+        assert_eq!(
+            judge(&object("autoscaling/v2", "HorizontalPodAutoscaler", json!({}), json!(null))),
+            ReadinessState::Ready
+        );
     }
 }

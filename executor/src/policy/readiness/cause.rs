@@ -6,8 +6,8 @@ use serde_json::Value;
 use switchyard_service::status::capped;
 
 use super::{
-    containers::{Container, Trouble},
-    pods::{Culprit, Role},
+    containers::{Container, ContainerState},
+    pods::{Culprit, PodRole},
     status::{condition, describe, text},
 };
 use crate::mask::Secrets;
@@ -25,20 +25,20 @@ const NODE_IS_COMING: [&str; 2] = ["TriggeredScaleUp", "Nominated"];
 
 /// What is wrong with a pod.
 #[derive(Default)]
-pub(crate) struct Cause(Vec<Part>);
+pub(crate) struct PodProblem(Vec<CausePart>);
 
-struct Part {
+struct CausePart {
     /// What Kubernetes says.
     fact: String,
     /// What a container has written. It may hold the value of any Secret that the pod uses.
     output: Option<String>,
 }
 
-impl Cause {
+impl PodProblem {
     /// `container` is the one to blame, and `events` are those of the pod.
     pub(crate) fn of(Culprit { pod, role }: Culprit<'_>, container: Option<Container<'_>>, events: &[Value]) -> Self {
         let mut cause = Self::default();
-        if role == Role::ShuttingDown {
+        if role == PodRole::ShuttingDown {
             let end = text(&pod["metadata"]["deletionTimestamp"]);
             cause.add(format!("it is still Terminating, and its grace period ends at {end}"), None);
         } else if let Some(unscheduled) = condition(pod, "PodScheduled").filter(|found| found["status"] == "False") {
@@ -66,7 +66,7 @@ impl Cause {
 
     /// Returns the cause as a text, if there is one. Without the `secrets` of the pod, it lacks what containers have written.
     pub(crate) fn text(&self, secrets: Option<&Secrets>) -> Option<String> {
-        let part = |Part { fact, output }: &Part| match output.as_ref().zip(secrets) {
+        let part = |CausePart { fact, output }: &CausePart| match output.as_ref().zip(secrets) {
             Some((output, secrets)) => {
                 let masked = secrets.mask_within(output, LONGEST_QUOTE);
                 format!("{fact}: {}", masked.split_whitespace().collect::<Vec<_>>().join(" "))
@@ -77,7 +77,8 @@ impl Cause {
     }
 
     fn add(&mut self, fact: String, output: Option<&str>) {
-        self.0.push(Part { fact, output: output.map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned) });
+        self.0
+            .push(CausePart { fact, output: output.map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned) });
     }
 
     fn add_container(&mut self, container: Container<'_>) {
@@ -103,7 +104,7 @@ impl Cause {
                 self.add(format!("container {name} has restarted {times} after {exit}"), end_message);
             }
             (None, None) if restarts > 0 => self.add(format!("container {name} has restarted"), None),
-            (None, None) if container.trouble() == Trouble::NotReady => {
+            (None, None) if container.trouble() == ContainerState::NotReady => {
                 self.add(format!("container {name} is running and not ready"), None);
             }
             (None, None) => {}
@@ -147,14 +148,16 @@ impl Cause {
 pub(crate) fn is_on_its_way(culprit: Culprit<'_>, events: &[Value], now: SystemTime) -> bool {
     let container = Container::to_blame(culprit.pod);
     match (culprit.role, container.map(Container::trouble)) {
-        (Role::Stuck, _) => false,
-        (Role::ShuttingDown, _) => culprit.is_in_grace_period(now),
-        (Role::Late, None) => events.iter().any(|event| NODE_IS_COMING.contains(&text(&event["reason"]))),
-        (Role::Late, Some(Trouble::NotStarted)) => !events.iter().any(|event| is_relevant(event, container)),
-        (Role::Late, Some(Trouble::NotReady)) => container.is_some_and(|container| container.may_still_start(now)),
+        (PodRole::Stuck, _) => false,
+        (PodRole::ShuttingDown, _) => culprit.is_in_grace_period(now),
+        (PodRole::Late, None) => events.iter().any(|event| NODE_IS_COMING.contains(&text(&event["reason"]))),
+        (PodRole::Late, Some(ContainerState::NotStarted)) => !events.iter().any(|event| is_relevant(event, container)),
+        (PodRole::Late, Some(ContainerState::NotReady)) => {
+            container.is_some_and(|container| container.may_still_start(now))
+        }
         // A pod that restarts its containers never completes, so it waits for a readiness gate.
-        (Role::Late, Some(Trouble::Running)) => culprit.pod["spec"]["restartPolicy"] != "Always",
-        (Role::Late, Some(Trouble::Done | Trouble::CannotStart | Trouble::Failed)) => false,
+        (PodRole::Late, Some(ContainerState::Running)) => culprit.pod["spec"]["restartPolicy"] != "Always",
+        (PodRole::Late, Some(ContainerState::Done | ContainerState::CannotStart | ContainerState::Failed)) => false,
     }
 }
 
@@ -165,7 +168,7 @@ fn is_relevant(event: &Value, container: Option<Container<'_>>) -> bool {
     let is_about_it = match event["involvedObject"]["fieldPath"].as_str() {
         Some(path) => container.is_some_and(|container| path.ends_with(&format!("{{{}}}", container.name()))),
         // Volumes and the network are set up before any container starts.
-        None => container.is_none_or(|container| container.trouble() == Trouble::NotStarted),
+        None => container.is_none_or(|container| container.trouble() == ContainerState::NotStarted),
     };
     event["type"] == "Warning" && !is_in_status && is_about_it
 }
@@ -196,8 +199,8 @@ mod tests {
         json!({"spec": {"restartPolicy": "Always", "containers": [spec]}, "status": {"containerStatuses": [status]}})
     }
 
-    fn cause(pod: &Value, events: &[Value]) -> Cause {
-        Cause::of(Culprit { pod, role: Role::Late }, Container::to_blame(pod), events)
+    fn cause(pod: &Value, events: &[Value]) -> PodProblem {
+        PodProblem::of(Culprit { pod, role: PodRole::Late }, Container::to_blame(pod), events)
     }
 
     fn warning(reason: &str, container: Option<&str>, message: &str) -> Value {
@@ -247,7 +250,7 @@ mod tests {
     fn pod_is_on_its_way_for_as_long_as_its_spec_allows() {
         let is_on_way = |spec: Value, status: Value, events: &[Value], seconds: u64| {
             let now = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-            is_on_its_way(Culprit { pod: &pod(spec, status), role: Role::Late }, events, now)
+            is_on_its_way(Culprit { pod: &pod(spec, status), role: PodRole::Late }, events, now)
         };
         let started = || running("1970-01-01T00:01:00Z");
         let delayed = || json!({"name": "app", "readinessProbe": {"initialDelaySeconds": 90}});

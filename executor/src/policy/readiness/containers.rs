@@ -20,7 +20,7 @@ pub(crate) struct Container<'a> {
 
 /// The state of a container, ordered by how much it tells about a pod that is not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Trouble {
+pub(super) enum ContainerState {
     /// It has done its work, or is a sidecar that is ready.
     Done,
     /// It runs and is ready, as that of a Job that has not completed.
@@ -49,11 +49,11 @@ impl<'a> Container<'a> {
     pub(crate) fn to_blame(pod: &'a Value) -> Option<Self> {
         let rank = |container: &Self| {
             let trouble = container.trouble();
-            let has_failed = trouble == Trouble::Failed;
+            let has_failed = trouble == ContainerState::Failed;
             let ended = if has_failed { container.last_end().map(|end| text(&end["finishedAt"])) } else { None };
             (Reverse(trouble), ended, has_failed && container.is_sidecar())
         };
-        Self::all(pod).filter(|container| container.trouble() != Trouble::Done).min_by_key(rank)
+        Self::all(pod).filter(|container| container.trouble() != ContainerState::Done).min_by_key(rank)
     }
 
     pub(crate) fn name(self) -> &'a str {
@@ -64,21 +64,21 @@ impl<'a> Container<'a> {
         self.status["restartCount"].as_u64().unwrap_or_default()
     }
 
-    pub(super) fn trouble(self) -> Trouble {
+    pub(super) fn trouble(self) -> ContainerState {
         let state = &self.status["state"];
         let has_ended_well = state["terminated"]["exitCode"] == 0 && (self.restarts() == 0 || self.is_init);
         if has_ended_well || (self.is_init && self.status["ready"] == true) {
-            Trouble::Done
+            ContainerState::Done
         } else if self.status["ready"] == true {
-            Trouble::Running
+            ContainerState::Running
         } else if self.last_end().is_some() {
             // Any exit code can be a crash loop, since the pods of most workloads restart a container that ends.
-            Trouble::Failed
+            ContainerState::Failed
         } else {
             match state["waiting"]["reason"].as_str() {
-                Some("ContainerCreating" | "PodInitializing") => Trouble::NotStarted,
-                Some(_) => Trouble::CannotStart,
-                None => Trouble::NotReady,
+                Some("ContainerCreating" | "PodInitializing") => ContainerState::NotStarted,
+                Some(_) => ContainerState::CannotStart,
+                None => ContainerState::NotReady,
             }
         }
     }

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use super::{
-    Hints, State,
+    Hints, ReadinessState,
     hints::STATES,
     status::{self, describe, is_behind, list, text},
     words::{Meaning, Words},
@@ -35,9 +35,9 @@ struct Findings {
     unclear: Option<String>,
 }
 
-pub(super) fn judge(object: &Value, generation: i64, hints: &Hints) -> State {
+pub(super) fn judge(object: &Value, generation: i64, hints: &Hints) -> ReadinessState {
     if status::is_silent(object) {
-        return State::Silent;
+        return ReadinessState::Silent;
     }
     let mut found = Findings { replicas: object["spec"]["replicas"].as_u64(), ..Findings::default() };
     let is_summed_up = found.conditions(status::conditions(object), generation, "");
@@ -57,13 +57,13 @@ pub(super) fn judge(object: &Value, generation: i64, hints: &Hints) -> State {
     }
     found.replicas(&object["spec"], &object["status"]);
     match found {
-        Findings { failed: Some(why), .. } => State::Stalled(why),
-        Findings { waits: Some(why), .. } => State::Progressing(why),
-        Findings { unclear: Some(why), .. } if !has_good_condition => State::Unclear(why),
-        Findings { is_good: true, is_whole: true, .. } => State::Ready,
-        Findings { is_good: true, .. } => State::Partial,
+        Findings { failed: Some(why), .. } => ReadinessState::Stalled(why),
+        Findings { waits: Some(why), .. } => ReadinessState::Progressing(why),
+        Findings { unclear: Some(why), .. } if !has_good_condition => ReadinessState::Unclear(why),
+        Findings { is_good: true, is_whole: true, .. } => ReadinessState::Ready,
+        Findings { is_good: true, .. } => ReadinessState::Partial,
         Findings { .. } => {
-            State::Unclear(format!("nothing in its status ({}) is known to mean ready", outline(object)))
+            ReadinessState::Unclear(format!("nothing in its status ({}) is known to mean ready", outline(object)))
         }
     }
 }
@@ -90,10 +90,13 @@ impl Findings {
 
     /// Reads a list of conditions, and reports whether it has a true `Ready`. `place` is put before a reason.
     fn conditions(&mut self, all: &[Value], generation: i64, place: &str) -> bool {
-        let last = |kind: &str| all.iter().rfind(|it| text(&it["type"]).eq_ignore_ascii_case(kind));
+        let last = |kind: &str| all.iter().rfind(|condition| text(&condition["type"]).eq_ignore_ascii_case(kind));
         let summary = last("Ready");
-        let ready = summary.filter(|it| truth(&it["status"]) == Some(true) && !is_behind(it, generation));
-        let current = all.iter().filter(|it| last(text(&it["type"])).is_some_and(|last| std::ptr::eq(*it, last)));
+        let ready =
+            summary.filter(|condition| truth(&condition["status"]) == Some(true) && !is_behind(condition, generation));
+        let current = all
+            .iter()
+            .filter(|condition| last(text(&condition["type"])).is_some_and(|last| std::ptr::eq(*condition, last)));
         // `Ready` has the best explanation.
         for condition in summary.into_iter().chain(current) {
             let kind = text(&condition["type"]);
@@ -101,7 +104,8 @@ impl Findings {
             let holds = truth(&condition["status"]);
             let is_old = is_behind(condition, generation);
             let why = format!("{place}{}", explain(condition));
-            let is_summary = place.is_empty() && SUMMARIES.iter().any(|it| it.eq_ignore_ascii_case(kind));
+            let is_summary =
+                place.is_empty() && SUMMARIES.iter().any(|summary_type| summary_type.eq_ignore_ascii_case(kind));
             self.is_whole |= is_summary && holds == Some(true) && !is_old;
             match meaning {
                 Meaning::Good | Meaning::Stage if ready.is_some() && !ESSENTIAL.contains(&kind) => self.is_good = true,
@@ -146,13 +150,15 @@ impl Findings {
         for (field, part) in status::parts(object) {
             let conditions = list(&part["conditions"]);
             let parent = &part["parentRef"];
-            let is_parent = |it: &Value| is_about(parent, it, object) && it["sectionName"] == parent["sectionName"];
+            let is_parent = |named_parent: &Value| {
+                is_about(parent, named_parent, object) && named_parent["sectionName"] == parent["sectionName"]
+            };
             // Controllers leave behind what they wrote about a parent that the route no longer names.
             let is_left_behind = parent.is_object()
-                && conditions.iter().all(|it| is_behind(it, generation))
+                && conditions.iter().all(|condition| is_behind(condition, generation))
                 && !named.iter().any(is_parent);
             if !is_left_behind {
-                let name = [part, parent, &part["ancestorRef"]].into_iter().find_map(|it| it["name"].as_str());
+                let name = [part, parent, &part["ancestorRef"]].into_iter().find_map(|holder| holder["name"].as_str());
                 let place = name.map_or_else(|| format!("{field}: "), |name| format!("{field}[{name}]: "));
                 self.conditions(conditions, generation, &place);
                 reported.extend((!conditions.is_empty()).then_some(parent));
@@ -160,7 +166,7 @@ impl Findings {
         }
         // Nobody writes an entry for a parent that does not exist.
         for parent in named.iter().filter(|_| object["status"]["parents"].is_array()) {
-            match reported.iter().any(|it| is_about(it, parent, object)) {
+            match reported.iter().any(|reported_parent| is_about(reported_parent, parent, object)) {
                 true => self.is_whole = true,
                 false => self.wait(format!("its parent {} has not reported on it", text(&parent["name"]))),
             }
@@ -294,8 +300,9 @@ fn explain(condition: &Value) -> String {
 
 /// Names the conditions and fields of a status.
 fn outline(object: &Value) -> String {
-    let conditions =
-        status::conditions(object).iter().map(|it| format!("{}={}", text(&it["type"]), text(&it["status"])));
+    let conditions = status::conditions(object)
+        .iter()
+        .map(|condition| format!("{}={}", text(&condition["type"]), text(&condition["status"])));
     let fields = object["status"].as_object().into_iter().flatten().map(|(name, _)| name.clone());
     conditions.chain(fields).take(NAMED).collect::<Vec<_>>().join(", ")
 }

@@ -7,17 +7,17 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{
-    Judge, State,
+    ReadinessJudge, ReadinessState,
     status::{self, conditions, describe, generation, list, observed, text},
 };
-use crate::policy::managed_fields::{Entry, entries};
+use crate::policy::managed_fields::{ManagedFieldsEntry, entries};
 
 /// Least time that a controller gets to notice that the cause of a failure is gone. It tries again at growing intervals.
 const RECOVERY: Duration = Duration::from_secs(60);
 
 /// What is known of the write whose result is awaited.
 #[derive(Default)]
-pub(crate) struct Written {
+pub(crate) struct AwaitedWrite {
     /// The object as returned by the write, if there was an answer. It has the status from before.
     pub(crate) object: Option<Value>,
     /// The object as a list showed it before the run wrote anything.
@@ -28,8 +28,8 @@ pub(crate) struct Written {
 
 /// Judges the states that an object goes through after a write.
 pub(crate) struct SinceWrite<'a> {
-    judge: &'a Judge<'a>,
-    written: &'a Written,
+    judge: &'a ReadinessJudge<'a>,
+    written: &'a AwaitedWrite,
     /// The failure that the object reported before the write, for as long as it goes on reporting it.
     old_failure: Option<String>,
     /// Whether no state has been judged yet.
@@ -37,36 +37,36 @@ pub(crate) struct SinceWrite<'a> {
 }
 
 impl<'a> SinceWrite<'a> {
-    pub(crate) fn new(judge: &'a Judge<'a>, written: &'a Written) -> Self {
+    pub(crate) fn new(judge: &'a ReadinessJudge<'a>, written: &'a AwaitedWrite) -> Self {
         let before = written.object.as_ref().filter(|object| {
             let is_observed = observed(&object["status"]) >= Some(generation(object));
             written.made_generation(object) && !is_observed && time_to_recover(object).is_some()
         });
         let old_failure = before.and_then(|object| match judge.state_at(object, 0) {
-            State::Stalled(why) => Some(why),
+            ReadinessState::Stalled(why) => Some(why),
             _ => None,
         });
         Self { judge, written, old_failure, is_first: true }
     }
 
     /// Judges the next state of the object.
-    pub(crate) fn state(&mut self, object: &Value) -> State {
+    pub(crate) fn state(&mut self, object: &Value) -> ReadinessState {
         let is_first = std::mem::take(&mut self.is_first);
         self.old_failure = self.old_failure.take().filter(|why| self.repeats(object, why));
         // The other kinds of Kubernetes always name the generation, or have a status that does not depend on it.
         let may_lag = (self.judge.is_custom || object["kind"] == "Pod") && !self.judge.is_configuration();
         match self.judge.state(object) {
             // A controller may name the new generation and keep the condition: that of Deployments does until a pod changes.
-            State::Stalled(why) if self.old_failure.is_some() => {
-                State::Progressing(format!("it still reports the failure from before the write: {why}"))
+            ReadinessState::Stalled(why) if self.old_failure.is_some() => {
+                ReadinessState::Progressing(format!("it still reports the failure from before the write: {why}"))
             }
             state
                 if state.is_good() && may_lag && !self.written.is_reflected_in(object) && self.has_reported(object) =>
             {
-                State::Outdated
+                ReadinessState::Outdated
             }
             // The run has given the controller nothing new to report on.
-            State::Partial if is_first && self.written.keeps_spec() => State::Ready,
+            ReadinessState::Partial if is_first && self.written.keeps_spec() => ReadinessState::Ready,
             state => state,
         }
     }
@@ -74,21 +74,22 @@ impl<'a> SinceWrite<'a> {
     /// Reports whether the object still has the failure `why` from before the write, and has not renewed its condition.
     fn repeats(&self, object: &Value, why: &str) -> bool {
         let before = self.written.object.as_ref().map_or(&[][..], conditions);
-        let is_renewed = |it: &Value| why.contains(&describe(it)) && !before.contains(it);
-        matches!(self.judge.state_at(object, 0), State::Stalled(now) if now == why)
+        let is_renewed = |condition: &Value| why.contains(&describe(condition)) && !before.contains(condition);
+        matches!(self.judge.state_at(object, 0), ReadinessState::Stalled(now) if now == why)
             && !conditions(object).iter().any(is_renewed)
     }
 
     /// Reports whether the object is ready because of its status, and not for lack of one.
     fn has_reported(&self, object: &Value) -> bool {
-        let is_ready = |object: &Value| Judge { has_status: true, ..*self.judge }.state_at(object, 0).is_good();
+        let is_ready =
+            |object: &Value| ReadinessJudge { has_status: true, ..*self.judge }.state_at(object, 0).is_good();
         let mut silent = object.clone();
         silent["status"].take();
         is_ready(object) && !is_ready(&silent)
     }
 }
 
-impl Written {
+impl AwaitedWrite {
     /// Reports whether the object existed, and has the spec that it had before the run.
     pub(crate) fn keeps_spec(&self) -> bool {
         self.is_unchanged || self.generations_since_list() == Some(0)
@@ -139,11 +140,12 @@ pub(crate) fn time_to_recover(object: &Value) -> Option<Duration> {
 
 /// Returns when the status and the spec were last written. Times are RFC 3339 in UTC, so they sort as text.
 fn times(object: &Value) -> (&str, &str) {
-    let newest = |wanted: fn(&Entry<'_>) -> bool| {
-        entries(object).filter(wanted).map(|it| it.time).filter(|time| !time.is_empty()).max()
+    let newest = |wanted: fn(&ManagedFieldsEntry<'_>) -> bool| {
+        entries(object).filter(wanted).map(|entry| entry.time).filter(|time| !time.is_empty()).max()
     };
-    let reported = newest(|it| it.is_of_status() || it.has(&["status"]));
+    let reported = newest(|entry| entry.is_of_status() || entry.has(&["status"]));
     // Controllers update objects to add finalizers and annotations, so those who apply it are preferred.
-    let changed = newest(|it| it.is_apply() && it.is_of_object()).or_else(|| newest(|it| it.is_of_object()));
+    let changed =
+        newest(|entry| entry.is_apply() && entry.is_of_object()).or_else(|| newest(|entry| entry.is_of_object()));
     (reported.unwrap_or_default(), changed.unwrap_or_default())
 }

@@ -30,8 +30,8 @@ impl Hints {
     pub(crate) const NONE: &'static Self =
         &Self { stores_no_status: false, has_fields: false, conditions: Vec::new(), fields: Vec::new() };
 
-    pub(crate) fn of(definition: &Value, version: &str) -> Self {
-        let Some(version) = list(&definition["spec"]["versions"]).iter().find(|it| it["name"] == version) else {
+    pub(crate) fn of(crd: &Value, version: &str) -> Self {
+        let Some(version) = list(&crd["spec"]["versions"]).iter().find(|listed| listed["name"] == version) else {
             return Self::default();
         };
         let root = &version["schema"]["openAPIV3Schema"];
@@ -41,7 +41,7 @@ impl Hints {
         };
         let names: Vec<_> =
             status["properties"].as_object().into_iter().flatten().map(|(name, _)| Words::of(name)).collect();
-        let is_pruned = root.is_object() && definition["spec"]["preserveUnknownFields"] != true;
+        let is_pruned = root.is_object() && crd["spec"]["preserveUnknownFields"] != true;
         let is_empty = match status.is_null() {
             true => !is_open(root),
             false => status["type"] == "object" && names.is_empty() && !is_open(status),
@@ -50,11 +50,12 @@ impl Hints {
             stores_no_status: is_pruned && is_empty,
             has_fields: names
                 .iter()
-                .any(|it| it.ends_with(STATES) || it.has(FLAGS) || it.has("conditions parents ancestors")),
+                .any(|name| name.ends_with(STATES) || name.has(FLAGS) || name.has("conditions parents ancestors")),
             ..Self::default()
         };
         // Columns with a priority are details, shown only on request.
-        for column in list(&version["additionalPrinterColumns"]).iter().filter(|it| it["priority"].as_i64() <= Some(0))
+        for column in
+            list(&version["additionalPrinterColumns"]).iter().filter(|column| column["priority"].as_i64() <= Some(0))
         {
             hints.add(&Words::of(text(&column["name"])), text(&column["jsonPath"]));
         }

@@ -21,13 +21,13 @@ const KUBELET_ERRORS: [&str; 4] = [
 
 /// The last lines of a log.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Tail {
+pub(crate) struct LogTail {
     pub(crate) text: String,
     /// When the first of them was written.
     pub(crate) began: Option<SystemTime>,
 }
 
-impl Tail {
+impl LogTail {
     /// Reads the response to a request with `timestamps=true`; `None` if it has only blank lines.
     pub(crate) fn of(response: &str) -> Option<Self> {
         let lines = response.split_inclusive('\n');
@@ -82,9 +82,9 @@ mod tests {
 
     #[test]
     fn tail_has_the_time_of_its_first_line_and_no_timestamps() {
-        let tail = Tail::of("1970-01-01T01:00:00+01:00 first\n1970-01-01T01:00:07+01:00  no end").unwrap();
-        assert_eq!(tail, Tail { text: "first\n no end".into(), began: Some(SystemTime::UNIX_EPOCH) });
-        assert_eq!(Tail::of("1970-01-01T00:00:00Z \n"), None);
+        let tail = LogTail::of("1970-01-01T01:00:00+01:00 first\n1970-01-01T01:00:07+01:00  no end").unwrap();
+        assert_eq!(tail, LogTail { text: "first\n no end".into(), began: Some(SystemTime::UNIX_EPOCH) });
+        assert_eq!(LogTail::of("1970-01-01T00:00:00Z \n"), None);
     }
 
     #[test]

@@ -16,9 +16,9 @@ const EVENT: usize = 256;
 
 /// The place up to which a log has been read: the time of its newest line.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Position(Option<SystemTime>);
+pub(crate) struct LogPosition(Option<SystemTime>);
 
-impl Position {
+impl LogPosition {
     /// Returns the parameter of a request for all that follows. It takes whole seconds, so the response repeats some lines.
     pub(crate) fn query(self) -> String {
         self.0.map(|time| format!("&sinceTime={}", humantime::format_rfc3339_seconds(time))).unwrap_or_default()
@@ -41,9 +41,9 @@ impl Position {
 
 /// The bytes of output that have been shown.
 #[derive(Debug, Default)]
-pub(crate) struct Shown(AtomicUsize);
+pub(crate) struct OutputByteCount(AtomicUsize);
 
-impl Shown {
+impl OutputByteCount {
     /// Counts the lines of one event, and returns how many of them stay within `most`.
     pub(crate) fn admit(&self, lines: &[String], most: usize) -> usize {
         let fits = |line: &&String| self.0.fetch_add(line.len() + 1, Ordering::Relaxed) + line.len() < most;
@@ -64,7 +64,7 @@ mod tests {
             "2026-01-01T01:00:00.000000003+01:00 \n",
             "2026-01-01T01:00:01.500000000+01:00 last words\n",
         ];
-        let mut position = Position::default();
+        let mut position = LogPosition::default();
         assert_eq!((position.query(), position.advance(&log[..2].concat())), (String::new(), "out\nerr\n".into()));
         assert_eq!(position.query(), "&sinceTime=2026-01-01T00:00:00Z");
         assert_eq!(position.advance(log.concat().trim_end_matches("rds\n")), "\n");
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn nothing_is_shown_beyond_the_limit() {
         let lines = vec!["x".repeat(99); 5];
-        let shown = Shown::default();
+        let shown = OutputByteCount::default();
         assert_eq!([0; 3].map(|_| shown.admit(&lines, 2 * EVENT + 750)), [5, 2, 0]);
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    containers::{Container, Trouble},
+    containers::{Container, ContainerState},
     status::{condition, text},
 };
 
@@ -59,7 +59,7 @@ pub(crate) fn has_ended(pod: &Value) -> bool {
 pub(crate) fn was_restarted_by_node(pod: &Value) -> bool {
     // An init container runs again after a reboot, and completes.
     let long_running =
-        Container::all(pod).filter(|container| container.trouble() != Trouble::Done || container.is_running());
+        Container::all(pod).filter(|container| container.trouble() != ContainerState::Done || container.is_running());
     let reasons: Vec<_> = long_running.filter_map(Container::last_end).map(|end| text(&end["reason"])).collect();
     !reasons.is_empty() && reasons.iter().all(|reason| matches!(*reason, "Unknown" | "ContainerStatusUnknown"))
 }

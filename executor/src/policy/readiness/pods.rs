@@ -5,12 +5,12 @@ use std::time::SystemTime;
 use serde_json::Value;
 
 use super::{
-    containers::{Container, Trouble},
+    containers::{Container, ContainerState},
     status::{self, condition, list, text, time},
 };
 
 /// The pods of one workload. A Pod is its own workload.
-pub(crate) struct Pods<'a> {
+pub(crate) struct WorkloadPods<'a> {
     workload: &'a Value,
     /// The pods that it owns.
     owned: Vec<&'a Value>,
@@ -22,12 +22,12 @@ pub(crate) struct Pods<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Culprit<'a> {
     pub(crate) pod: &'a Value,
-    pub(crate) role: Role,
+    pub(crate) role: PodRole,
 }
 
 /// Ordered by how much such a pod tells about its workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
+pub(crate) enum PodRole {
     /// The workload waits until it is gone.
     ShuttingDown,
     /// It is of the present version, and is not ready or has not completed.
@@ -72,7 +72,7 @@ pub(crate) fn needs_events(workload: &Value) -> bool {
     matches!(text(&workload["kind"]), "StatefulSet" | "DaemonSet" | "Job")
 }
 
-impl<'a> Pods<'a> {
+impl<'a> WorkloadPods<'a> {
     /// `pods` and `replica_sets` may include those of other workloads.
     pub(crate) fn new(
         workload: &'a Value,
@@ -101,24 +101,24 @@ impl<'a> Pods<'a> {
         (!self.owned.iter().any(|pod| created(pod) > time)).then(|| format!("FailedCreate: {message}"))
     }
 
-    fn role_of(&self, pod: &Value) -> Option<Role> {
+    fn role_of(&self, pod: &Value) -> Option<PodRole> {
         let is_ready = condition(pod, "Ready").is_some_and(|ready| ready["status"] == "True");
         let has_to_complete = self.workload["kind"] == "Job" || is_pod(self.workload);
         if is_deleted(pod) {
-            Some(Role::ShuttingDown)
+            Some(PodRole::ShuttingDown)
         } else if pod["status"]["phase"] == "Succeeded" || (is_ready && !has_to_complete) {
             None
         } else if self.is_current(pod) {
-            Some(Role::Late)
+            Some(PodRole::Late)
         } else {
-            (self.workload["kind"] == "StatefulSet").then_some(Role::Stuck)
+            (self.workload["kind"] == "StatefulSet").then_some(PodRole::Stuck)
         }
     }
 
-    fn trouble_of(&self, pod: &Value) -> Option<Trouble> {
+    fn trouble_of(&self, pod: &Value) -> Option<ContainerState> {
         // An evicted pod stays for a long time after it was replaced, and must not hide what is wrong with a newer one.
         if pod["status"]["phase"] == "Failed" && self.workload["kind"] != "Job" {
-            return Some(Trouble::NotReady);
+            return Some(ContainerState::NotReady);
         }
         Container::to_blame(pod).map(Container::trouble)
     }
@@ -217,7 +217,9 @@ mod tests {
     }
 
     fn culprit(web: &Value, pods: &[Value], replica_sets: &[Value]) -> Option<String> {
-        Pods::new(web, pods, replica_sets).culprit().map(|culprit| text(&culprit.pod["metadata"]["name"]).to_owned())
+        WorkloadPods::new(web, pods, replica_sets)
+            .culprit()
+            .map(|culprit| text(&culprit.pod["metadata"]["name"]).to_owned())
     }
 
     #[test]

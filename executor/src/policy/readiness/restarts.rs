@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use serde_json::Value;
 
 use super::{
-    containers::{Container, Trouble},
-    pods::Pods,
+    containers::{Container, ContainerState},
+    pods::WorkloadPods,
     status::{list, time},
 };
 
@@ -50,7 +50,11 @@ impl Unstable<'_> {
 
 /// Returns the worst container of a workload's present version, unless all are stable. `waited` is `None` outside of a run, and for a
 /// workload that the run has not changed.
-pub(crate) fn least_stable<'a>(pods: &Pods<'a>, waited: Option<Waited>, now: SystemTime) -> Option<Unstable<'a>> {
+pub(crate) fn least_stable<'a>(
+    pods: &WorkloadPods<'a>,
+    waited: Option<Waited>,
+    now: SystemTime,
+) -> Option<Unstable<'a>> {
     pods.current()
         .flat_map(|pod| Container::all(pod).map(move |container| (pod, container)))
         .map(|(pod, container)| Unstable { stability: judge(pod, container, waited, now), pod, container })
@@ -61,7 +65,7 @@ pub(crate) fn least_stable<'a>(pods: &Pods<'a>, waited: Option<Waited>, now: Sys
 fn judge(pod: &Value, container: Container<'_>, waited: Option<Waited>, now: SystemTime) -> Stability {
     // The status of a workload follows that of its pods, so it can still count a container that has just ended.
     let will_restart = pod["status"]["phase"] == "Running" && pod["spec"]["restartPolicy"] == "Always";
-    if will_restart && !container.is_running() && container.trouble() == Trouble::Failed {
+    if will_restart && !container.is_running() && container.trouble() == ContainerState::Failed {
         return Stability::OnTrial;
     }
     // An init container that has completed does not run again.

@@ -12,7 +12,7 @@ use switchyard_proto::references;
 use switchyard_service::file;
 use wildmatch::WildMatch;
 
-use super::{State, is_custom, status};
+use super::{ReadinessState, is_custom, status};
 use crate::plan::kind::group;
 
 /// Fields of an object that an expression can name.
@@ -38,7 +38,7 @@ static ENV: LazyLock<Arc<Env>> = LazyLock::new(|| {
 
 /// The rules of an installation.
 #[derive(Default)]
-pub(crate) struct Rules {
+pub(crate) struct HealthRules {
     /// They take precedence over the shipped ones.
     own: Vec<Rule>,
     omits_shipped: bool,
@@ -65,7 +65,7 @@ struct Expression {
     program: OnceLock<Result<Program, String>>,
 }
 
-impl Rules {
+impl HealthRules {
     /// Reports whether they are the shipped ones and no others.
     pub(crate) fn are_default(&self) -> bool {
         self.own.is_empty() && !self.omits_shipped
@@ -177,33 +177,35 @@ impl Rule {
     pub(super) fn always_holds(&self) -> bool {
         self.in_progress.is_none()
             && self.failed.is_none()
-            && self.current.as_ref().is_some_and(|it| it.source == "true")
+            && self.current.as_ref().is_some_and(|expression| expression.source == "true")
     }
 
     /// Judges an object. `general` is the result without this rule, which often has the better explanation.
-    pub(super) fn judge(&self, object: &Value, general: State) -> State {
+    pub(super) fn judge(&self, object: &Value, general: ReadinessState) -> ReadinessState {
         let mut context = Context::with_env(ENV.clone());
         for name in VARIABLES.into_iter().filter(|name| !object[*name].is_null()) {
             context.add_variable_from_value(name, convert(&object[name]));
         }
         let why = |otherwise: &str, expression: &Expression| match &general {
-            State::Progressing(why) | State::Stalled(why) => why.clone(),
+            ReadinessState::Progressing(why) | ReadinessState::Stalled(why) => why.clone(),
             _ => format!("the health rule for {} {otherwise}: {}", self.name(), expression.source),
         };
         // An expression that fails, as on a field that is not there yet, decides nothing.
         let holds = |expression: &&Expression| expression.evaluate(&context) == Ok(true);
         if let Some(expression) = self.in_progress.as_ref().filter(holds) {
-            return State::Progressing(why("finds it in progress", expression));
+            return ReadinessState::Progressing(why("finds it in progress", expression));
         }
         if let Some(expression) = self.failed.as_ref().filter(holds) {
-            return State::Stalled(why("finds it failed", expression));
+            return ReadinessState::Stalled(why("finds it failed", expression));
         }
         let Some(current) = &self.current else { return general };
         match current.evaluate(&context) {
-            Ok(true) => State::Ready,
-            _ if status::is_silent(object) => State::Silent,
-            Ok(false) => State::Progressing(why("is not met", current)),
-            Err(error) => State::Unclear(format!("the health rule for {} cannot be evaluated: {error}", self.name())),
+            Ok(true) => ReadinessState::Ready,
+            _ if status::is_silent(object) => ReadinessState::Silent,
+            Ok(false) => ReadinessState::Progressing(why("is not met", current)),
+            Err(error) => {
+                ReadinessState::Unclear(format!("the health rule for {} cannot be evaluated: {error}", self.name()))
+            }
         }
     }
 }
@@ -240,7 +242,11 @@ impl Expression {
         let compact: String = self.source.split_whitespace().collect();
         let is_bound = |name: &str| ["(", ","].iter().any(|before| compact.contains(&format!("{before}{name},")));
         let is_known = |name: &str| VARIABLES.contains(&name) || TYPES.contains(&name) || NAMESPACES.contains(&name);
-        if let Some(name) = references.variables().into_iter().filter(is_name).find(|it| !is_known(it) && !is_bound(it))
+        if let Some(name) = references
+            .variables()
+            .into_iter()
+            .filter(is_name)
+            .find(|variable| !is_known(variable) && !is_bound(variable))
         {
             return Err(format!("unknown variable `{name}`; there are {}", VARIABLES.join(", ")));
         }
@@ -249,7 +255,7 @@ impl Expression {
         let is_unknown = |name: &&str| {
             !["or", "orValue"].contains(name)
                 && is_free(name)
-                && NAMESPACES.iter().all(|it| is_free(&format!("{it}.{name}")))
+                && NAMESPACES.iter().all(|namespace| is_free(&format!("{namespace}.{name}")))
         };
         if let Some(name) = references.functions().into_iter().filter(is_name).find(is_unknown) {
             return Err(format!("unknown function `{name}`"));
@@ -318,7 +324,7 @@ mod tests {
             (rule("current: true").replace("kind: A", "kind: 'A, B'"), "the name of one kind"),
             ("- {apiVersion: v1, kind: Deployment, current: true}".into(), "the apiVersion of Deployment is apps/v1"),
         ] {
-            let error = Rules::parse(&text).err().unwrap_or_else(|| panic!("{text} was accepted"));
+            let error = HealthRules::parse(&text).err().unwrap_or_else(|| panic!("{text} was accepted"));
             assert!(error.contains(wanted), "{text}: {error}");
         }
     }
@@ -335,10 +341,10 @@ mod tests {
             "status.missing == 1 || status.all.exists_one(c, c.type.contains('A'))",
         ] {
             let text = format!("healthCheckExprs: [{{apiVersion: a.example/v1, kind: A, current: \"{source}\"}}]");
-            let rules = Rules::parse(&text).unwrap_or_else(|error| panic!("{source}: {error}"));
+            let rules = HealthRules::parse(&text).unwrap_or_else(|error| panic!("{source}: {error}"));
             assert_eq!(
-                rules.find("a.example/v2", "A").unwrap().judge(&object, State::Silent),
-                State::Ready,
+                rules.find("a.example/v2", "A").unwrap().judge(&object, ReadinessState::Silent),
+                ReadinessState::Ready,
                 "{source}"
             );
         }

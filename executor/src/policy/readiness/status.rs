@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use serde_json::Value;
 
-use super::State;
+use super::ReadinessState;
 
 pub(super) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
@@ -33,8 +33,8 @@ pub(super) fn is_behind(part: &Value, generation: i64) -> bool {
     generation > 0 && observed(part).is_some_and(|observed| observed < generation)
 }
 
-pub(super) fn unobserved(generation: i64) -> State {
-    State::Progressing(format!("its controller has not observed generation {generation} yet"))
+pub(super) fn unobserved(generation: i64) -> ReadinessState {
+    ReadinessState::Progressing(format!("its controller has not observed generation {generation} yet"))
 }
 
 pub(super) fn is_silent(object: &Value) -> bool {

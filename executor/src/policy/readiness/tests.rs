@@ -3,12 +3,12 @@ use serde_json::{Value, json};
 
 use super::{status::text, *};
 
-fn judge_by(rules: &Rules, object: &Value) -> State {
-    Judge::new(rules, text(&object["apiVersion"]), text(&object["kind"]), true).state(object)
+fn judge_by(rules: &HealthRules, object: &Value) -> ReadinessState {
+    ReadinessJudge::new(rules, text(&object["apiVersion"]), text(&object["kind"]), true).state(object)
 }
 
-pub(super) fn judge(object: &Value) -> State {
-    judge_by(&Rules::default(), object)
+pub(super) fn judge(object: &Value) -> ReadinessState {
+    judge_by(&HealthRules::default(), object)
 }
 
 fn widget(status: Value) -> Value {
@@ -17,22 +17,22 @@ fn widget(status: Value) -> Value {
 
 /// Returns a status with conditions written as `Type=Status` or `Type=Status:Reason`.
 fn conditions(all: &str) -> Value {
-    let condition = |it: &str| {
-        let mut parts = it.split(['=', ':']);
+    let condition = |written: &str| {
+        let mut parts = written.split(['=', ':']);
         json!({"type": parts.next(), "status": parts.next(), "reason": parts.next()})
     };
     json!({"conditions": all.split_whitespace().map(condition).collect::<Vec<_>>()})
 }
 
-fn name(state: &State) -> &'static str {
+fn name(state: &ReadinessState) -> &'static str {
     match state {
-        State::Ready => "ready",
-        State::Partial => "partial",
-        State::Progressing(_) => "progressing",
-        State::Stalled(_) => "stalled",
-        State::Silent => "silent",
-        State::Unclear(_) => "unclear",
-        State::Outdated => "outdated",
+        ReadinessState::Ready => "ready",
+        ReadinessState::Partial => "partial",
+        ReadinessState::Progressing(_) => "progressing",
+        ReadinessState::Stalled(_) => "stalled",
+        ReadinessState::Silent => "silent",
+        ReadinessState::Unclear(_) => "unclear",
+        ReadinessState::Outdated => "outdated",
     }
 }
 
@@ -114,27 +114,27 @@ fn count_has_to_reach_the_replicas_of_the_spec() {
 fn route_needs_a_status_from_each_of_its_parents() {
     let state = |named: Value, reported: Value| {
         let accepted = conditions("Accepted=True ResolvedRefs=True");
-        let entry = |it: &Value| json!({"parentRef": it, "conditions": accepted["conditions"]});
+        let entry = |parent: &Value| json!({"parentRef": parent, "conditions": accepted["conditions"]});
         judge(
             &json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"namespace": "own"},
             "spec": {"parentRefs": named}, "status": {"parents": Vec::from_iter(status::list(&reported).iter().map(entry))}}),
         )
     };
-    let lacks = |name: &str| State::Progressing(format!("its parent {name} has not reported on it"));
+    let lacks = |name: &str| ReadinessState::Progressing(format!("its parent {name} has not reported on it"));
     let inner = json!({"name": "inner"});
     let outer = json!({"name": "outer"});
     assert_eq!(state(json!([inner, outer]), json!([inner])), lacks("outer"));
-    assert_eq!(state(json!([inner, outer]), json!([outer, inner])), State::Ready);
+    assert_eq!(state(json!([inner, outer]), json!([outer, inner])), ReadinessState::Ready);
     assert_eq!(state(json!([inner]), json!([])), lacks("inner"));
     let with_defaults = json!({"name": "inner", "namespace": "own", "kind": "Gateway"});
-    assert_eq!(state(json!([inner]), json!([with_defaults])), State::Ready);
+    assert_eq!(state(json!([inner]), json!([with_defaults])), ReadinessState::Ready);
     assert_eq!(state(json!([inner]), json!([{"name": "inner", "namespace": "other"}])), lacks("inner"));
     let [http, https] = ["http", "https"].map(|section| json!({"name": "inner", "sectionName": section}));
     assert_eq!(state(json!([http, https]), json!([http])), lacks("inner"));
 }
 
 #[test]
-fn definition_tells_what_to_wait_for() {
+fn crd_tells_what_to_wait_for() {
     let hints = |status: Value, columns: Value| {
         let schema = json!({"openAPIV3Schema": {"properties": {"status": status}}});
         Hints::of(
@@ -142,9 +142,9 @@ fn definition_tells_what_to_wait_for() {
             "v1",
         )
     };
-    let rules = Rules::default();
+    let rules = HealthRules::default();
     let state = |hints: &Hints, has_status, status| {
-        name(&Judge::new(&rules, "example.com/v1", "Widget", has_status).with(hints).state(&widget(status)))
+        name(&ReadinessJudge::new(&rules, "example.com/v1", "Widget", has_status).with(hints).state(&widget(status)))
     };
     let open = || json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     let lit = hints(open(), json!([{"name": "Ready", "jsonPath": ".status.conditions[?(@.type=='Lit')].status"}]));
@@ -162,7 +162,7 @@ fn definition_tells_what_to_wait_for() {
 fn own_rule_replaces_conventions_and_shipped_rules() {
     let rules = "- {apiVersion: example.com/v1, kind: Widget, current: status.n == 3, failed: status.broken, inProgress: status.busy}\n\
         - {apiVersion: networking.istio.io/v1, kind: Sidecar, current: status.n == 3}";
-    let rules = Rules::parse(rules).unwrap();
+    let rules = HealthRules::parse(rules).unwrap();
     for (status, wanted) in [
         (json!(null), "silent"),
         (json!({"phase": "Ready"}), "unclear"),
@@ -175,7 +175,7 @@ fn own_rule_replaces_conventions_and_shipped_rules() {
         assert_eq!(name(&judge_by(&rules, &widget(status.clone()))), wanted, "{status}");
     }
     let istio = |kind: &str| judge_by(&rules, &json!({"apiVersion": "networking.istio.io/v1beta1", "kind": kind}));
-    assert_eq!([istio("Sidecar"), istio("VirtualService")], [State::Silent, State::Ready]);
+    assert_eq!([istio("Sidecar"), istio("VirtualService")], [ReadinessState::Silent, ReadinessState::Ready]);
 }
 
 #[test]
@@ -266,15 +266,15 @@ fn edit_needs_no_new_status_if_the_rule_needs_none() {
 }
 
 /// Returns the results for the states that an object goes through after a write.
-fn after(written: &Written, states: &[&Value]) -> Vec<&'static str> {
-    let rules = Rules::default();
-    let judge = Judge::new(&rules, text(&states[0]["apiVersion"]), text(&states[0]["kind"]), true);
+fn after(written: &AwaitedWrite, states: &[&Value]) -> Vec<&'static str> {
+    let rules = HealthRules::default();
+    let judge = ReadinessJudge::new(&rules, text(&states[0]["apiVersion"]), text(&states[0]["kind"]), true);
     let mut since = SinceWrite::new(&judge, written);
     states.iter().map(|object| name(&since.state(object))).collect()
 }
 
-fn wrote(object: &Value) -> Written {
-    Written { object: Some(object.clone()), ..Written::default() }
+fn wrote(object: &Value) -> AwaitedWrite {
+    AwaitedWrite { object: Some(object.clone()), ..AwaitedWrite::default() }
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn failure_from_before_the_write_does_not_count() {
     let kept = deployment(3, "early");
     let again = deployment(3, "late");
     assert_eq!(after(&wrote(&before), &[&before, &kept, &again]), ["progressing", "progressing", "stalled"]);
-    assert_eq!(after(&Written { is_unchanged: true, ..wrote(&kept) }, &[&kept]), ["stalled"]);
+    assert_eq!(after(&AwaitedWrite { is_unchanged: true, ..wrote(&kept) }, &[&kept]), ["stalled"]);
     let [failed, pending] = ["Failed", "Pending"].map(|phase| widget(json!({"phase": phase})));
     assert_eq!(after(&wrote(&failed), &[&failed, &pending, &failed]), ["progressing", "progressing", "stalled"]);
 }
@@ -309,7 +309,7 @@ fn stalled_object_gets_its_progress_deadline_to_recover_and_at_least_a_minute() 
 fn partial_status_counts_at_once_only_if_it_was_there_and_the_spec_is_the_same() {
     let silent = widget(json!(null));
     let synced = widget(conditions("Synced=True"));
-    let unchanged = |object: &Value| Written { is_unchanged: true, ..wrote(object) };
+    let unchanged = |object: &Value| AwaitedWrite { is_unchanged: true, ..wrote(object) };
     assert_eq!(after(&wrote(&silent), &[&silent, &synced]), ["silent", "partial"]);
     assert_eq!(after(&wrote(&synced), &[&synced]), ["outdated"]);
     assert_eq!(after(&unchanged(&synced), &[&synced]), ["ready"]);
@@ -331,15 +331,15 @@ fn healthy_status_counts_if_it_is_about_what_was_written() {
     let tied = object(2, "Up", "10:05");
     let later = object(2, "Up", "10:06");
     let listed =
-        |written: &Value, listed: Value| after(&Written { listed: Some(listed), ..wrote(written) }, &[written]);
+        |written: &Value, listed: Value| after(&AwaitedWrite { listed: Some(listed), ..wrote(written) }, &[written]);
     assert_eq!(after(&wrote(&old), &[&old, &object(2, "Ready", "10:05")]), ["outdated", "ready"]);
-    assert_eq!(after(&Written { is_unchanged: true, ..wrote(&old) }, &[&old]), ["ready"]);
+    assert_eq!(after(&AwaitedWrite { is_unchanged: true, ..wrote(&old) }, &[&old]), ["ready"]);
     assert_eq!(listed(&old, old.clone()), ["ready"], "only its metadata was changed");
     assert_eq!(listed(&tied, object(1, "Up", "10:05")), ["outdated"]);
     assert_eq!(listed(&tied, object(1, "Pending", "10:00")), ["ready"], "reported between two writes");
     assert_eq!(listed(&object(3, "Up", "10:05"), object(1, "Pending", "10:00")), ["outdated"], "rolled back");
     assert_eq!(after(&wrote(&later), &[&later]), ["ready"]);
-    assert_eq!(after(&Written::default(), &[&old, &tied]), ["outdated", "ready"]);
+    assert_eq!(after(&AwaitedWrite::default(), &[&old, &tied]), ["outdated", "ready"]);
 }
 
 proptest! {
@@ -366,7 +366,7 @@ fn public_samples_are_judged_as_they_are_labelled() {
     let folder = std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the corpus");
     let samples = std::fs::read_to_string(format!("{folder}/health.jsonl")).unwrap();
     let samples: Vec<Value> = samples.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    for (rules, percent, may_miss_degraded) in [(Rules::none(), 80, true), (Rules::default(), 95, false)] {
+    for (rules, percent, may_miss_degraded) in [(HealthRules::none(), 80, true), (HealthRules::default(), 95, false)] {
         let mut agreed = 0;
         for sample in &samples {
             let state = judge_by(&rules, &sample["object"]);

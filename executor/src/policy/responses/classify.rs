@@ -6,14 +6,14 @@
 //! (server-side apply; a POST is only ever a dry run).
 
 mod adapter;
-mod answer;
 mod discovery;
 mod fields;
 mod helm;
+mod no_response;
 mod provided;
 #[cfg(test)]
 mod refusals;
-mod unanswered;
+mod response;
 
 pub(crate) use self::fields::UNKNOWN as UNKNOWN_FIELD;
 use std::time::Duration;
@@ -22,14 +22,14 @@ use http::StatusCode;
 
 pub(crate) use self::{
     adapter::{adapter_did_not_finish, adapter_did_nothing},
-    answer::{Answer, answered},
     discovery::{discovery_failed, kind_unknown, no_version},
     helm::{helm_failed, object_in_the_way},
-    provided::{Provided, Provider, ProviderState, Referred, in_light_of, in_light_of_rehearsal},
-    unanswered::{Effect, Obstacle, Unanswered, lock_lost, unanswered, unread},
+    no_response::{NoResponse, Obstacle, RequestEffect, classify_no_response, lock_lost, unread},
+    provided::{Provided, Provider, ProviderState, Referred, in_light_of, in_light_of_dry_run},
+    response::{ErrorResponse, classify_response},
 };
 use crate::{
-    plan::outcome::Patience,
+    plan::outcome::RetryPolicy,
     policy::responses::failure::{Failure, Reason, capped},
 };
 
@@ -39,7 +39,7 @@ pub(crate) enum Verdict {
     /// Not done, and the same request would be refused again.
     Refused(Failure),
     /// Not done, or not known to be done, and worth retrying.
-    Again { failure: Failure, after: Option<Duration>, patience: Patience, lost: bool },
+    Again { failure: Failure, after: Option<Duration>, retry_policy: RetryPolicy, lost: bool },
     /// Unknown: a write that could not be checked, or a dry run whose result depends on another component.
     Unknown(Failure),
 }
@@ -92,28 +92,28 @@ impl<'a> Subject<'a> {
 pub(crate) const RESOLVE_CONFLICT: &str = "set force_conflicts to take the fields over, or name the manager in take_over_managers; to \
     leave a field to the other manager, such as an autoscaler, list it in the annotation switchyard.dev/ignore-fields";
 
-const fn patience(seconds: u64, tries: u32) -> Patience {
-    Patience { budget: Duration::from_secs(seconds), tries }
+const fn retry_policy(seconds: u64, tries: u32) -> RetryPolicy {
+    RetryPolicy { budget: Duration::from_secs(seconds), tries }
 }
 
 /// Overload and start-up are temporary, whether they affect a write, discovery or a conversion. Half a minute is what a
 /// person would wait before investigating.
-const OVERLOAD: Patience = patience(30, 100);
+const OVERLOAD: RetryPolicy = retry_policy(30, 100);
 /// A kind that the design does not define may come from a controller (case 25), or be misspelled (case 26).
-const UNKNOWN_KIND: Patience = patience(4, 100);
+const UNKNOWN_KIND: RetryPolicy = retry_policy(4, 100);
 /// An API server that restarts is back within seconds.
-const UNREACHABLE: Patience = patience(15, 100);
+const UNREACHABLE: RetryPolicy = retry_policy(15, 100);
 /// A lost answer is worth five more requests: each shows whether the first was applied. A connection that breaks loses
 /// the answers to everything in flight on it, so a few breaks in a row say nothing about this request.
-const LOST: Patience = patience(300, 6);
+const LOST: RetryPolicy = retry_policy(300, 6);
 /// Not worth retrying, but no proof either that an earlier attempt, whose answer was lost, was refused.
-const NEVER: Patience = patience(0, 1);
+const NEVER: RetryPolicy = retry_policy(0, 1);
 /// An object that this one refers to may be applied at the same time, such as a role and its binding (case 81).
-const MISSING_REFERENCE: Patience = patience(10, 100);
+const MISSING_REFERENCE: RetryPolicy = retry_policy(10, 100);
 /// Work that a controller of the cluster does within seconds.
-const CONTROLLER: Patience = patience(10, 100);
+const CONTROLLER: RetryPolicy = retry_policy(10, 100);
 /// Errors that do not show how long they last.
-const UNKNOWN_DURATION: Patience = patience(10, 3);
+const UNKNOWN_DURATION: RetryPolicy = retry_policy(10, 3);
 
 /// Returns the verdict on a 2xx response without the object (202, 204). A retry shows whether it was applied.
 pub(crate) fn unproven(subject: &Subject<'_>, status: StatusCode) -> Verdict {
@@ -121,12 +121,12 @@ pub(crate) fn unproven(subject: &Subject<'_>, status: StatusCode) -> Verdict {
         Reason::UnexpectedAnswer,
         format!("cluster {} answered {status} without the object, so success is not proven", subject.cluster),
     );
-    Verdict::Again { failure, after: None, patience: patience(30, 2), lost: true }
+    Verdict::Again { failure, after: None, retry_policy: retry_policy(30, 2), lost: true }
 }
 
 /// Returns the verdict on a refusal that follows an attempt whose answer was lost and whose result cannot be checked.
 /// The refusal says nothing about that attempt.
-pub(crate) fn in_doubt(refused: Failure) -> Verdict {
+pub(crate) fn indeterminate(refused: Failure) -> Verdict {
     let message = format!("an earlier attempt may have succeeded, but its answer was lost; then {}", refused.message);
     Verdict::Unknown(Failure { message, retryable: true, ..refused })
 }
@@ -137,7 +137,7 @@ pub(crate) fn no_path(error: &http::Error) -> Verdict {
 }
 
 /// Returns the verdict on a successful response with something other than the object.
-pub(crate) fn unexpected_answer(subject: &Subject<'_>, what: &str) -> Verdict {
+pub(crate) fn unexpected_response(subject: &Subject<'_>, what: &str) -> Verdict {
     let text = format!("unexpected answer for {}: {what}", name(subject));
     Verdict::Refused(Failure::new(Reason::UnexpectedAnswer, text))
 }
@@ -161,7 +161,7 @@ pub(crate) fn name(subject: &Subject<'_>) -> String {
 
 /// Returns the verdict on a conflict over an object that no longer exists.
 pub(crate) fn gone_meanwhile(conflict: Failure) -> Verdict {
-    Verdict::Again { failure: conflict, after: Some(Duration::ZERO), patience: UNKNOWN_DURATION, lost: false }
+    Verdict::Again { failure: conflict, after: Some(Duration::ZERO), retry_policy: UNKNOWN_DURATION, lost: false }
 }
 
 /// Returns the verdict on a Service once the `pruned` ones that were in its way are gone. It is tried again for all of its `timeout`:
@@ -172,8 +172,8 @@ pub(crate) fn room_made(subject: &Subject<'_>, pruned: &str, timeout: Duration) 
         name(subject)
     );
     let failure = Failure { retryable: true, ..Failure::new(Reason::Conflict, text) };
-    let patience = Patience { budget: timeout, ..UNKNOWN_DURATION };
-    Verdict::Again { failure, after: Some(Duration::ZERO), patience, lost: false }
+    let retry_policy = RetryPolicy { budget: timeout, ..UNKNOWN_DURATION };
+    Verdict::Again { failure, after: Some(Duration::ZERO), retry_policy, lost: false }
 }
 
 /// Returns the verdict on a Service that was refused as invalid. If its node port or address is taken, it is tried again for about
@@ -184,14 +184,19 @@ pub(crate) fn invalid_service(refused: Failure, timeout: Duration) -> Verdict {
     if !refused.message.contains("is already allocated") {
         return Verdict::Refused(refused);
     }
-    Verdict::Again { failure: refused, after: None, patience: Patience { budget: timeout, tries: 8 }, lost: false }
+    Verdict::Again {
+        failure: refused,
+        after: None,
+        retry_policy: RetryPolicy { budget: timeout, tries: 8 },
+        lost: false,
+    }
 }
 
 /// Returns the verdict on a conditional write to an object that somebody else has written since it was read.
 pub(crate) fn changed_meanwhile(subject: &Subject<'_>) -> Verdict {
     let text = format!("{} keeps changing between the read and the write; run again", name(subject));
     let failure = Failure { retryable: true, ..Failure::new(Reason::Conflict, text) };
-    Verdict::Again { failure, after: Some(Duration::ZERO), patience: CONTROLLER, lost: false }
+    Verdict::Again { failure, after: Some(Duration::ZERO), retry_policy: CONTROLLER, lost: false }
 }
 
 /// Returns the verdict on an object of another design, which `design` names in words. `differs` has the fields that differ from the manifest, if
@@ -212,7 +217,7 @@ pub(crate) fn owned_by_design(subject: &Subject<'_>, design: &str, differs: &[&s
 }
 
 /// Returns the verdict on an existing object without a design's mark, if such objects are to be left alone.
-pub(crate) fn unmarked(subject: &Subject<'_>) -> Verdict {
+pub(crate) fn unowned(subject: &Subject<'_>) -> Verdict {
     let text = format!(
         "{} already exists and carries no design's mark; delete it, or set `existing` to EXISTING_REFUSE to adopt it",
         name(subject)
@@ -227,7 +232,7 @@ pub(crate) fn being_deleted(subject: &Subject<'_>) -> Verdict {
         Reason::BeingDeleted,
         format!("{kind} {name} on cluster {cluster} is being deleted; wait until it is gone, then deploy again"),
     );
-    Verdict::Again { failure, after: None, patience: OVERLOAD, lost: false }
+    Verdict::Again { failure, after: None, retry_policy: OVERLOAD, lost: false }
 }
 
 /// Returns the verdict on an object whose namespace does not exist.
@@ -243,7 +248,7 @@ fn no_namespace(Subject { cluster, namespace, .. }: &Subject<'_>) -> String {
 
 /// Returns the verdict on an object whose missing namespace has been created in the meantime.
 pub(crate) fn namespace_created(missing: Failure) -> Verdict {
-    Verdict::Again { failure: missing, after: Some(Duration::ZERO), patience: UNKNOWN_DURATION, lost: false }
+    Verdict::Again { failure: missing, after: Some(Duration::ZERO), retry_policy: UNKNOWN_DURATION, lost: false }
 }
 
 #[cfg(test)]
@@ -265,9 +270,9 @@ mod tests {
 
     pub(super) fn judge(code: u16, body: &str) -> Verdict {
         let status = StatusCode::from_u16(code).unwrap();
-        answered(
+        classify_response(
             &subject(),
-            &Answer { status, retry_after: None, priority_level: None, body: body.as_bytes() },
+            &ErrorResponse { status, retry_after: None, priority_level: None, body: body.as_bytes() },
             &Secrets::default(),
         )
     }
@@ -289,21 +294,29 @@ mod tests {
     }
 
     #[test]
-    fn answers_that_may_follow_a_commit_are_lost() {
+    fn responses_that_may_follow_a_commit_are_lost() {
         assert_again(&judge(504, ""), Reason::Timeout, true);
         assert_again(&judge(500, &status("", "etcdserver: request timed out", "{}")), Reason::Timeout, true);
         assert_again(
-            &unanswered(&subject(), Effect::Writes, &Unanswered::Lost(Obstacle::Reset, "reset".into())),
+            &classify_no_response(
+                &subject(),
+                RequestEffect::Writes,
+                &NoResponse::Lost(Obstacle::Reset, "reset".into()),
+            ),
             Reason::AnswerLost,
             true,
         );
         assert_again(
-            &unanswered(&subject(), Effect::Writes, &Unanswered::NotSent(Obstacle::Refused, "refused".into())),
+            &classify_no_response(
+                &subject(),
+                RequestEffect::Writes,
+                &NoResponse::NotSent(Obstacle::Refused, "refused".into()),
+            ),
             Reason::Unreachable,
             false,
         );
-        let untrusted = Unanswered::NotSent(Obstacle::Certificate, "invalid peer certificate".into());
-        assert_refused(&unanswered(&subject(), Effect::Writes, &untrusted), Reason::Unreachable);
+        let untrusted = NoResponse::NotSent(Obstacle::Certificate, "invalid peer certificate".into());
+        assert_refused(&classify_no_response(&subject(), RequestEffect::Writes, &untrusted), Reason::Unreachable);
         assert_again(&unproven(&subject(), StatusCode::NO_CONTENT), Reason::UnexpectedAnswer, true);
     }
 
@@ -329,23 +342,23 @@ mod tests {
     }
 
     #[test]
-    fn refusal_after_a_lost_answer_may_be_tried_again() {
+    fn refusal_after_a_lost_response_may_be_tried_again() {
         let refused = Failure::new(Reason::Invalid, "the object was refused");
-        let Verdict::Unknown(failure) = in_doubt(refused) else { panic!("the result is unknown") };
+        let Verdict::Unknown(failure) = indeterminate(refused) else { panic!("the result is unknown") };
         assert_eq!((failure.reason, failure.retryable), (Reason::Invalid, true));
         assert!(failure.message.contains("may have succeeded") && failure.message.ends_with("the object was refused"));
     }
 
     /// Case 266: temporary trouble gets the same patience before a write as in the answer to it.
     #[test]
-    fn discovery_and_conversion_deserve_the_patience_of_an_overloaded_write() {
-        let patience = |verdict| match verdict {
-            Verdict::Again { patience, .. } => patience,
+    fn discovery_and_conversion_deserve_the_retry_policy_of_an_overloaded_write() {
+        let retry_policy = |verdict| match verdict {
+            Verdict::Again { retry_policy, .. } => retry_policy,
             other => panic!("{other:?}"),
         };
-        let overloaded = patience(judge(503, ""));
-        assert_eq!(patience(discovery_failed(&subject(), "it answered 503")), overloaded);
+        let overloaded = retry_policy(judge(503, ""));
+        assert_eq!(retry_policy(discovery_failed(&subject(), "it answered 503")), overloaded);
         let conversion = "conversion webhook for a.b/v1, Kind=C failed: connection refused";
-        assert_eq!(patience(judge(500, &status("InternalError", conversion, "{}"))), overloaded);
+        assert_eq!(retry_policy(judge(500, &status("InternalError", conversion, "{}"))), overloaded);
     }
 }

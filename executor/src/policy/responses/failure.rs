@@ -135,12 +135,12 @@ pub(crate) struct Failure {
     pub(crate) reason: Reason,
     pub(crate) message: String,
     pub(crate) retryable: bool,
-    pub(crate) causes: Vec<Cause>,
+    pub(crate) causes: Vec<FailureCause>,
 }
 
 /// One cause of a failure, as the API server named it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Cause {
+pub(crate) struct FailureCause {
     pub(crate) field: String,
     pub(crate) reason: String,
     pub(crate) message: String,
@@ -159,20 +159,20 @@ impl Failure {
 }
 
 /// Returns the first causes, followed by the number of those left out.
-pub(crate) fn first_causes(mut causes: impl ExactSizeIterator<Item = Cause>) -> Vec<Cause> {
-    let mut first: Vec<Cause> = Vec::new();
+pub(crate) fn first_causes(mut causes: impl ExactSizeIterator<Item = FailureCause>) -> Vec<FailureCause> {
+    let mut first: Vec<FailureCause> = Vec::new();
     let mut size = 0;
     while first.len() < MAX_CAUSES
         && size < MAX_CAUSES_TEXT
         && let Some(cause) = causes.next()
     {
-        let cause = Cause { reason: switchyard_service::status::capped(&cause.reason, 128), ..cause };
+        let cause = FailureCause { reason: switchyard_service::status::capped(&cause.reason, 128), ..cause };
         size += cause.field.len() + cause.reason.len() + cause.message.len();
         first.push(cause);
     }
     if causes.len() > 0 {
         let message = format!("and {} more", causes.len());
-        first.push(Cause { field: String::new(), reason: String::new(), message });
+        first.push(FailureCause { field: String::new(), reason: String::new(), message });
     }
     first
 }
@@ -195,7 +195,8 @@ mod tests {
     /// Case 248.
     #[test]
     fn first_causes_are_listed_and_the_others_counted() {
-        let cause = |size: usize| Cause { field: "f".repeat(size), reason: "r".repeat(200), message: "m".repeat(size) };
+        let cause =
+            |size: usize| FailureCause { field: "f".repeat(size), reason: "r".repeat(200), message: "m".repeat(size) };
         let first = |number: usize, size: usize| {
             let causes = first_causes((0..number).map(|_| cause(size)));
             assert!(causes.iter().all(|cause| cause.reason.len() <= 131), "{causes:?}");
@@ -213,7 +214,7 @@ mod tests {
         let reason = first_causes([cause(0)].into_iter())[0].reason.len();
         let exact = (MAX_CAUSES_TEXT / 4 - reason) / 2;
         let causes = (0..5).map(|ix| match ix {
-            0 => Cause { message: "m".repeat(MAX_CAUSES_TEXT - 4 * reason - 7 * exact), ..cause(exact) },
+            0 => FailureCause { message: "m".repeat(MAX_CAUSES_TEXT - 4 * reason - 7 * exact), ..cause(exact) },
             _ => cause(exact),
         });
         assert_eq!(first_causes(causes.collect::<Vec<_>>().into_iter()).last().unwrap().message, "and 1 more");

@@ -29,10 +29,10 @@ pub(crate) enum Checkpoint {
     #[prost(message, tag = "2")]
     Stopped(Stopped),
     #[prost(message, tag = "3")]
-    Charts(Charts),
+    Charts(ChartsCheckpoint),
     /// Committed before an adapter is called.
     #[prost(message, tag = "4")]
-    Call(Call),
+    Call(AdapterCallCheckpoint),
     /// The adapter of this step did not act on the call.
     #[prost(uint32, tag = "5")]
     NotCalled(u32),
@@ -40,10 +40,10 @@ pub(crate) enum Checkpoint {
     Called(Called),
     /// Committed before an object is written, if the run may be rolled back.
     #[prost(message, tag = "7")]
-    Former(Former),
+    Former(SnapshotCheckpoint),
     /// A rollback has to revert this unit.
     #[prost(message, tag = "8")]
-    Changed(Unit),
+    Changed(CheckpointUnit),
     /// Committed before the rollback begins that this step has caused.
     #[prost(uint32, tag = "9")]
     RollingBack(u32),
@@ -51,7 +51,7 @@ pub(crate) enum Checkpoint {
     Fact(Fact),
     /// Committed before an undeploy deletes anything on a cluster.
     #[prost(message, tag = "11")]
-    Listed(Listed),
+    Listed(InventoryCheckpoint),
     /// Committed before these left-overs are deleted.
     #[prost(message, tag = "12")]
     Pruning(Pruning),
@@ -60,10 +60,10 @@ pub(crate) enum Checkpoint {
     Searched(Searched),
     /// Committed with the first event, for each object that the caller has observed.
     #[prost(message, tag = "14")]
-    Expected(Expected),
+    Expected(ExpectationCheckpoint),
     /// Committed before anything is written on a cluster, if the plan has hooks.
     #[prost(message, tag = "15")]
-    Hooks(Hooks),
+    Hooks(HooksCheckpoint),
     /// Committed when a hook has succeeded, before its object may be deleted.
     #[prost(message, tag = "16")]
     HookDone(HookDone),
@@ -86,11 +86,11 @@ pub(crate) enum Checkpoint {
 
 /// Which hooks run on a cluster. [`hooks`](crate::policy::hooks) defines the numbers in it.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Hooks {
+pub(crate) struct HooksCheckpoint {
     #[prost(uint32, tag = "1")]
     pub(crate) cluster: u32,
     #[prost(int32, tag = "2")]
-    pub(crate) occasion: i32,
+    pub(crate) trigger: i32,
     #[prost(int32, tag = "3")]
     pub(crate) cause: i32,
 }
@@ -113,7 +113,7 @@ pub(crate) struct HookDone {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Unit {
+pub(crate) struct CheckpointUnit {
     #[prost(uint32, tag = "1")]
     pub(crate) step: u32,
     /// `None` for the step's adapter.
@@ -137,15 +137,15 @@ pub(crate) struct Stopped {
 
 /// Results for the charts of a unit.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Charts {
+pub(crate) struct ChartsCheckpoint {
     #[prost(message, required, tag = "1")]
-    pub(crate) unit: Unit,
+    pub(crate) unit: CheckpointUnit,
     #[prost(message, repeated, tag = "2")]
     pub(crate) results: Vec<v1::PrerequisiteResult>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Call {
+pub(crate) struct AdapterCallCheckpoint {
     #[prost(uint32, tag = "1")]
     pub(crate) step: u32,
     /// The clusters that the adapter is called for.
@@ -178,9 +178,9 @@ pub(crate) struct Called {
 
 /// An object before the run's first write to it. May hold secrets.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Former {
+pub(crate) struct SnapshotCheckpoint {
     #[prost(message, required, tag = "1")]
-    pub(crate) unit: Unit,
+    pub(crate) unit: CheckpointUnit,
     /// JSON; `None` if it did not exist.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub(crate) object: Option<Bytes>,
@@ -194,9 +194,9 @@ pub(crate) struct Fact {
     #[prost(uint32, tag = "1")]
     pub(crate) cluster: u32,
     #[prost(message, repeated, tag = "2")]
-    pub(crate) gone: Vec<Key>,
+    pub(crate) gone: Vec<CheckpointKey>,
     #[prost(message, repeated, tag = "3")]
-    pub(crate) needed: Vec<Key>,
+    pub(crate) needed: Vec<CheckpointKey>,
     /// Why the object stays that needs them.
     #[prost(uint32, tag = "4")]
     pub(crate) stay: u32,
@@ -209,7 +209,7 @@ pub(crate) struct Fact {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Key {
+pub(crate) struct CheckpointKey {
     #[prost(uint32, tag = "1")]
     pub(crate) kind: u32,
     #[prost(string, tag = "2")]
@@ -220,7 +220,7 @@ pub(crate) struct Key {
 
 /// The plan's objects on a cluster before the run.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Listed {
+pub(crate) struct InventoryCheckpoint {
     #[prost(uint32, tag = "1")]
     pub(crate) cluster: u32,
     #[prost(string, repeated, tag = "2")]
@@ -250,7 +250,7 @@ pub(crate) struct Searched {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Expected {
+pub(crate) struct ExpectationCheckpoint {
     #[prost(uint32, tag = "1")]
     pub(crate) step: u32,
     #[prost(uint32, tag = "2")]
@@ -260,7 +260,7 @@ pub(crate) struct Expected {
     pub(crate) uid: Option<String>,
 }
 
-impl Unit {
+impl CheckpointUnit {
     pub(crate) fn new(step: StepIx, target: Target) -> Self {
         Self { step: step.0, cluster: target.cluster().map(|cluster| cluster.0.into()) }
     }

@@ -43,7 +43,7 @@ pub(crate) fn keeping_claims() -> Bytes {
 
 /// Returns the checkpoints of a run that follows the one with this record. It rolls back if there is a reason for that.
 pub(crate) fn after(events: Vec<Event>, mut checkpoints: Vec<Bytes>, reverts: Option<String>) -> Vec<Bytes> {
-    checkpoints.retain(|it| match decoded(it) {
+    checkpoints.retain(|checkpoint| match decoded(checkpoint) {
         Some(
             Checkpoint::OfRollout(_) | Checkpoint::Searched(_) | Checkpoint::Stopped(_) | Checkpoint::RollingBack(_),
         ) => false,
@@ -59,7 +59,7 @@ pub(crate) fn after(events: Vec<Event>, mut checkpoints: Vec<Bytes>, reverts: Op
         other => matches!(other, Event::StepStarted(_) | Event::TargetResult(_)),
     });
     let inherited = of_steps.map(|event| v1::ExecuteResponse { event: Some(event), ..Default::default() });
-    checkpoints.extend(inherited.map(|it| encoded(Checkpoint::Inherited(it.encode_to_vec().into()))));
+    checkpoints.extend(inherited.map(|response| encoded(Checkpoint::Inherited(response.encode_to_vec().into()))));
     checkpoints.extend(reverts.map(|why| encoded(Checkpoint::Reverts(why))));
     checkpoints
 }

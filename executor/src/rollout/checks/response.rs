@@ -52,7 +52,7 @@ struct Sample {
 }
 
 /// Why a response has no samples that can be judged.
-enum Trouble {
+enum QueryError {
     Unavailable(String),
     Refused(String),
 }
@@ -65,11 +65,11 @@ pub(crate) fn judge(
     now: SystemTime,
 ) -> CheckResult {
     let quote = |text: &Unmasked| capped(&render(text), MAX_QUOTED);
-    let samples = response.map_err(Trouble::Unavailable).and_then(|(status, body)| samples(status, &body, &quote));
+    let samples = response.map_err(QueryError::Unavailable).and_then(|(status, body)| samples(status, &body, &quote));
     let result = match samples {
         Ok(samples) => compare(check, &samples, &quote),
-        Err(Trouble::Unavailable(why)) => result(CheckState::Unavailable, format!("cannot be evaluated: {why}")),
-        Err(Trouble::Refused(why)) => result(CheckState::Refused, format!("is refused: {why}")),
+        Err(QueryError::Unavailable(why)) => result(CheckState::Unavailable, format!("cannot be evaluated: {why}")),
+        Err(QueryError::Refused(why)) => result(CheckState::Refused, format!("is refused: {why}")),
     };
     let name = check.name.clone();
     let message = if result.message.is_empty() { String::new() } else { format!("check {name} {}", result.message) };
@@ -81,15 +81,15 @@ fn result(state: CheckState, message: String) -> CheckResult {
     CheckResult { state: state.into(), message, ..CheckResult::default() }
 }
 
-fn samples(status: StatusCode, body: &[u8], quote: &dyn Fn(&Unmasked) -> String) -> Result<Vec<Sample>, Trouble> {
+fn samples(status: StatusCode, body: &[u8], quote: &dyn Fn(&Unmasked) -> String) -> Result<Vec<Sample>, QueryError> {
     let body: Body = serde_json::from_slice(body).unwrap_or_default();
     if !status.is_success() {
         return Err(error(status, &body, quote));
     }
     let malformed =
-        || Trouble::Refused("the response is not that of a Prometheus; check `prometheus` in the fleet".into());
+        || QueryError::Refused("the response is not that of a Prometheus; check `prometheus` in the fleet".into());
     if body.status != "success" {
-        return Err(body.error.map_or_else(malformed, |error| Trouble::Unavailable(quote(&error))));
+        return Err(body.error.map_or_else(malformed, |error| QueryError::Unavailable(quote(&error))));
     }
     let data = body.data.ok_or_else(malformed)?;
     let series: Vec<Series> = match data.result_type.as_str() {
@@ -99,27 +99,29 @@ fn samples(status: StatusCode, body: &[u8], quote: &dyn Fn(&Unmasked) -> String)
             vec![Series { metric: BTreeMap::new(), value: Some(value) }]
         }
         "matrix" => {
-            return Err(Trouble::Refused("its result is a range; put the range into a function such as rate()".into()));
+            return Err(QueryError::Refused(
+                "its result is a range; put the range into a function such as rate()".into(),
+            ));
         }
-        _ => return Err(Trouble::Refused("its result is no number".into())),
+        _ => return Err(QueryError::Refused("its result is no number".into())),
     };
     // A ratio of partial data can be wrong in both directions. Some versions put remarks on the style of a query here too.
     if let Some(warning) = body.warnings.iter().flatten().find(|warning| !warning.contains("PromQL info:")) {
-        return Err(Trouble::Unavailable(format!("its result may be partial: {}", quote(warning))));
+        return Err(QueryError::Unavailable(format!("its result may be partial: {}", quote(warning))));
     }
     if body.is_partial {
-        return Err(Trouble::Unavailable("its result is partial".into()));
+        return Err(QueryError::Unavailable("its result is partial".into()));
     }
     let sample = |Series { metric, value }| {
         let advice = "its result is a native histogram; use histogram_quantile() or histogram_count()";
-        let (_, number) = value.ok_or_else(|| Trouble::Refused(advice.into()))?;
+        let (_, number) = value.ok_or_else(|| QueryError::Refused(advice.into()))?;
         Ok(Sample { labels: metric, value: number.parse().map_err(|_| malformed())? })
     };
     series.into_iter().map(sample).collect()
 }
 
 /// Other bodies are not quoted. A caller could otherwise read any Service with the executor's credentials.
-fn error(status: StatusCode, body: &Body, quote: &dyn Fn(&Unmasked) -> String) -> Trouble {
+fn error(status: StatusCode, body: &Body, quote: &dyn Fn(&Unmasked) -> String) -> QueryError {
     let why = match &body.error {
         Some(error) if body.status == "error" => format!("Prometheus says: {}", quote(error)),
         _ if body.kind == "Status" => format!("the API server says: {}", quote(&body.message)),
@@ -127,16 +129,16 @@ fn error(status: StatusCode, body: &Body, quote: &dyn Fn(&Unmasked) -> String) -
     };
     // An API server has the same status code for a wrong port as for a Prometheus that is down.
     if body.kind == "Status" && body.message.contains("no service port") {
-        return Trouble::Refused(format!("{why}; check `prometheus` in the fleet"));
+        return QueryError::Refused(format!("{why}; check `prometheus` in the fleet"));
     }
     match status.as_u16() {
         401 | 403 if body.kind == "Status" => {
-            Trouble::Refused(format!("{why}; grant `get` on services/proxy for that Service"))
+            QueryError::Refused(format!("{why}; grant `get` on services/proxy for that Service"))
         }
-        401 | 403 => Trouble::Refused(format!("{why}; credentials go only to a `url` that --prometheus-config has")),
-        300..=399 | 404 => Trouble::Refused(format!("{why}; check `prometheus` in the fleet")),
-        408 | 429 | 499.. => Trouble::Unavailable(why),
-        _ => Trouble::Refused(why),
+        401 | 403 => QueryError::Refused(format!("{why}; credentials go only to a `url` that --prometheus-config has")),
+        300..=399 | 404 => QueryError::Refused(format!("{why}; check `prometheus` in the fleet")),
+        408 | 429 | 499.. => QueryError::Unavailable(why),
+        _ => QueryError::Refused(why),
     }
 }
 

@@ -113,7 +113,7 @@ mod tests {
     use std::{collections::BTreeMap, time::SystemTime};
 
     use super::*;
-    use crate::rollout::{Machine, notice::Reader};
+    use crate::rollout::{Machine, notice::NoticeReader};
 
     /// Returns the notice of a rollout whose twelve clusters have no plan. Its names and causes are this text.
     fn refusal(text: &str, dry_run: bool) -> Option<Notice> {
@@ -124,7 +124,7 @@ mod tests {
         let info = v1::RolloutInfo { rollout_id: "0a1b2c3d-4e5f".into(), design, dry_run, ..Default::default() };
         let stages = vec![v1::RolloutStage { settings, ..Default::default() }];
         let (_, entries) = Machine::begin(info, stages, &unplanned, false, SystemTime::UNIX_EPOCH);
-        Reader::default().take(&entries)
+        NoticeReader::default().take(&entries)
     }
 
     #[test]

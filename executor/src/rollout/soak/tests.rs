@@ -5,39 +5,39 @@ use switchyard_proto::v1::{CheckState, PlannedCheck};
 use super::*;
 
 /// A look at the Deployment `web` with one pod.
-fn web(generation: u64, readiness: Readiness, pod: Pod) -> Seen {
+fn web(generation: u64, readiness: Readiness, pod: SoakPod) -> SoakObservation {
     let health = crate::policy::deployment::health::of_object(readiness);
     let label = "Deployment web".into();
-    let object = Object { label, uid: "web".into(), generation, health, readiness, ..Object::default() };
-    Seen { objects: vec![object], pods: vec![pod], ..Seen::default() }
+    let object = SoakObject { label, uid: "web".into(), generation, health, readiness, ..SoakObject::default() };
+    SoakObservation { objects: vec![object], pods: vec![pod], ..SoakObservation::default() }
 }
 
-fn pod(name: &str, health: PodHealth, restarts: u64) -> Pod {
-    Pod { name: name.into(), uid: name.into(), parent: "web".into(), health, restarts, ..Pod::default() }
+fn pod(name: &str, health: PodHealth, restarts: u64) -> SoakPod {
+    SoakPod { name: name.into(), uid: name.into(), parent: "web".into(), health, restarts, ..SoakPod::default() }
 }
 
-fn well() -> Seen {
+fn well() -> SoakObservation {
     web(1, Readiness::Ready, pod("web-1", PodHealth::Ready, 3))
 }
 
-fn late(pod: Pod) -> Seen {
+fn late(pod: SoakPod) -> SoakObservation {
     web(1, Readiness::Progressing, pod)
 }
 
 /// Returns [`well`] with a change of its object.
-fn with(change: impl FnOnce(&mut Object)) -> Seen {
+fn with(change: impl FnOnce(&mut SoakObject)) -> SoakObservation {
     let mut seen = well();
     change(&mut seen.objects[0]);
     seen
 }
 
 fn new_soak() -> Soak {
-    let patience = Patience { timeout: Duration::from_secs(60), extension: Some(Extension) };
-    Soak::new(Duration::from_secs(600), patience, Duration::ZERO, None, Checks::default())
+    let health_timeout = HealthTimeout { timeout: Duration::from_secs(60), extension: Some(Extension) };
+    Soak::new(Duration::from_secs(600), health_timeout, Duration::ZERO, None, Checks::default())
 }
 
 /// Returns the seconds that count. A look is `None` if the cluster is down.
-fn soak(looks: &[(u64, Option<Seen>)]) -> Result<u64, Ending> {
+fn soak(looks: &[(u64, Option<SoakObservation>)]) -> Result<u64, SoakFailure> {
     let start = Instant::now();
     let mut soak = new_soak();
     for (at, seen) in looks {
@@ -47,14 +47,14 @@ fn soak(looks: &[(u64, Option<Seen>)]) -> Result<u64, Ending> {
 }
 
 /// Returns the looks that say nothing about the version.
-fn not_known() -> Vec<Option<Seen>> {
-    let rebooted = Pod { was_restarted_by_node: true, ..pod("web-1", PodHealth::Disrupted, 4) };
+fn not_known() -> Vec<Option<SoakObservation>> {
+    let rebooted = SoakPod { was_restarted_by_node: true, ..pod("web-1", PodHealth::Disrupted, 4) };
     vec![
         None,
         Some(late(pod("web-1", PodHealth::Disrupted, 3))),
         Some(late(pod("web-2", PodHealth::NotReady, 0))),
         Some(late(rebooted)),
-        Some(Seen { pods: Vec::new(), ..late(Pod::default()) }),
+        Some(SoakObservation { pods: Vec::new(), ..late(SoakPod::default()) }),
         Some(web(2, Readiness::Progressing, pod("web-1", PodHealth::Ready, 3))),
         Some(web(1, Readiness::Unknown, pod("web-1", PodHealth::Ready, 3))),
         Some(with(|object| object.idle = Some(Idle::ScaledToZero))),
@@ -72,10 +72,10 @@ fn only_time_between_two_healthy_looks_counts() {
 }
 
 #[test]
-fn what_is_not_known_for_the_timeout_is_no_harm() {
+fn what_is_not_known_for_the_timeout_is_no_regression() {
     for seen in not_known() {
         let ending = soak(&[(0, Some(well())), (10, seen.clone()), (70, seen)]);
-        assert!(matches!(&ending, Err(Ending::Unknown(why)) if why.contains("for 1m")), "{ending:?}");
+        assert!(matches!(&ending, Err(SoakFailure::Unknown(why)) if why.contains("for 1m")), "{ending:?}");
     }
 }
 
@@ -85,12 +85,12 @@ fn pod_that_is_on_its_way_gets_ten_minutes() {
     starting.objects[0].is_on_its_way = true;
     let until = |end: u64| soak(&Vec::from_iter((0..=end).step_by(10).map(|at| (at, Some(starting.clone())))));
     assert_eq!(until(590), Ok(0));
-    assert!(matches!(until(600), Err(Ending::Unknown(_))));
+    assert!(matches!(until(600), Err(SoakFailure::Unknown(_))));
 }
 
 #[test]
-fn trouble_of_the_version_itself_is_harm() {
-    for (seen, harm) in [
+fn trouble_of_the_version_itself_is_a_regression() {
+    for (seen, regression) in [
         (web(1, Readiness::Ready, pod("web-1", PodHealth::Ready, 4)), "has restarted"),
         (late(pod("web-2", PodHealth::NotReady, 1)), "has restarted"),
         (late(pod("web-1", PodHealth::NotReady, 3)), "is no longer ready"),
@@ -99,25 +99,31 @@ fn trouble_of_the_version_itself_is_harm() {
         (with(|object| object.comparison = Some(Comparison::Undone("spec".into()))), "no longer has this version"),
     ] {
         let ending = soak(&[(0, Some(well())), (10, Some(seen))]);
-        assert!(matches!(&ending, Err(Ending::Harm(why)) if why.contains(harm)), "{harm}: {ending:?}");
+        assert!(
+            matches!(&ending, Err(SoakFailure::Regression(why)) if why.contains(regression)),
+            "{regression}: {ending:?}"
+        );
     }
     let in_crash_loop = late(pod("web-1", PodHealth::CrashLoop, 3));
-    assert!(matches!(soak(&[(0, Some(in_crash_loop))]), Err(Ending::Harm(_))));
+    assert!(matches!(soak(&[(0, Some(in_crash_loop))]), Err(SoakFailure::Regression(_))));
 }
 
 #[test]
 fn object_without_pods_gets_time_only_after_a_change_or_if_pods_are_hidden() {
-    let bare = |generation, readiness| Some(Seen { pods: Vec::new(), ..web(generation, readiness, Pod::default()) });
+    let bare = |generation, readiness| {
+        Some(SoakObservation { pods: Vec::new(), ..web(generation, readiness, SoakPod::default()) })
+    };
     let after = |later: &[_]| soak(&[&[(0, bare(1, Readiness::Ready))], later].concat());
-    assert!(matches!(after(&[(10, bare(1, Readiness::Progressing))]), Err(Ending::Harm(_))));
+    assert!(matches!(after(&[(10, bare(1, Readiness::Progressing))]), Err(SoakFailure::Regression(_))));
     assert_eq!(after(&[(10, bare(2, Readiness::Progressing))]), Ok(0));
     assert!(matches!(
         after(&[(5, bare(2, Readiness::Ready)), (9, bare(2, Readiness::Progressing))]),
-        Err(Ending::Harm(_))
+        Err(SoakFailure::Regression(_))
     ));
-    let hidden = bare(1, Readiness::Progressing).map(|seen| Seen { closed_namespace: Some("shop".into()), ..seen });
+    let hidden =
+        bare(1, Readiness::Progressing).map(|seen| SoakObservation { closed_namespace: Some("shop".into()), ..seen });
     assert_eq!(after(&[(10, hidden.clone())]), Ok(0));
-    assert!(matches!(after(&[(10, hidden.clone()), (70, hidden)]), Err(Ending::Harm(_))));
+    assert!(matches!(after(&[(10, hidden.clone()), (70, hidden)]), Err(SoakFailure::Regression(_))));
 }
 
 #[test]
@@ -138,7 +144,7 @@ fn only_new_restarts_count_once_the_owner_of_a_pod_can_be_read() {
         ])
     };
     assert_eq!(then(3), Ok(10));
-    assert_eq!(then(4), Err(Ending::Harm("a container of pod web-1 has restarted".into())));
+    assert_eq!(then(4), Err(SoakFailure::Regression("a container of pod web-1 has restarted".into())));
 }
 
 /// A soak of ten minutes with one check, which tolerates one failure and whose query reaches back for 90 seconds.
@@ -155,32 +161,37 @@ impl WithCheck {
     }
 
     /// Takes a look each 10 seconds of a span. Without a state, the check has not begun.
-    fn look(&mut self, seconds: std::ops::Range<u64>, seen: &Seen, state: Option<CheckState>) -> Result<(), Ending> {
+    fn look(
+        &mut self,
+        seconds: std::ops::Range<u64>,
+        seen: &SoakObservation,
+        state: Option<CheckState>,
+    ) -> Result<(), SoakFailure> {
         for at in seconds.step_by(10).map(Duration::from_secs) {
             let time = Some((std::time::UNIX_EPOCH + at).into());
             let checks =
                 Vec::from_iter(state.map(|state| CheckResult { state: state.into(), time, ..Default::default() }));
-            self.soak.take(Ok(&Seen { checks, ..seen.clone() }), self.start + at)?;
+            self.soak.take(Ok(&SoakObservation { checks, ..seen.clone() }), self.start + at)?;
         }
         Ok(())
     }
 }
 
 #[test]
-fn spike_counts_once_and_a_second_failure_is_harm_also_for_another_executor() {
+fn spike_counts_once_and_a_second_failure_is_a_regression_also_for_another_executor() {
     let mut first = WithCheck::new(Vec::new());
     first.look(0..90, &well(), Some(CheckState::Failed)).unwrap();
     assert_eq!(first.soak.soaked, Duration::ZERO);
     first.look(90..200, &well(), Some(CheckState::Passed)).unwrap();
     assert_eq!(first.soak.soaked.as_secs(), 100);
     let mut second = WithCheck::new(first.soak.checks.results);
-    assert!(matches!(second.look(200..210, &well(), Some(CheckState::Failed)), Err(Ending::Harm(_))));
+    assert!(matches!(second.look(200..210, &well(), Some(CheckState::Failed)), Err(SoakFailure::Regression(_))));
 }
 
 #[test]
-fn check_that_keeps_failing_is_harm_although_that_takes_longer_than_the_timeout() {
+fn check_that_keeps_failing_is_a_regression_although_that_takes_longer_than_the_timeout() {
     let ending = WithCheck::new(Vec::new()).look(0..100, &well(), Some(CheckState::Failed));
-    assert!(matches!(ending, Err(Ending::Harm(_))), "{ending:?}");
+    assert!(matches!(ending, Err(SoakFailure::Regression(_))), "{ending:?}");
 }
 
 #[test]
@@ -190,7 +201,7 @@ fn check_says_nothing_while_the_objects_are_not_known() {
     for seen in not_known().into_iter().flatten().chain([starting]) {
         let mut watched = WithCheck::new(Vec::new());
         watched.look(0..1, &well(), None).unwrap();
-        assert!(matches!(watched.look(10..700, &seen, Some(CheckState::Failed)), Err(Ending::Unknown(_))));
+        assert!(matches!(watched.look(10..700, &seen, Some(CheckState::Failed)), Err(SoakFailure::Unknown(_))));
         assert_eq!(watched.soak.checks.results, []);
     }
 }
@@ -209,7 +220,7 @@ proptest! {
 
     /// Each step is a pause in seconds, and the look after it: a healthy one, or one of [`not_known`].
     #[test]
-    fn time_that_is_not_known_never_counts_and_is_never_harm(
+    fn time_that_is_not_known_never_counts_and_is_never_a_regression(
         steps in prop::collection::vec((1..30_u64, prop::option::of(0..not_known().len())), 1..60),
     ) {
         let mut now = Instant::now();
@@ -221,21 +232,21 @@ proptest! {
             now += Duration::from_secs(pause);
             let seen = trouble.map_or(Some(well()), |ix| not_known().swap_remove(ix));
             if let Err(ending) = soak.take(seen.as_ref().ok_or(&"down".to_owned()), now) {
-                prop_assert!(matches!(ending, Ending::Unknown(_)), "{ending:?}");
+                prop_assert!(matches!(ending, SoakFailure::Unknown(_)), "{ending:?}");
                 break;
             }
             if was_healthy && trouble.is_none() {
                 known += pause;
             }
             was_healthy = trouble.is_none();
-            prop_assert_eq!(soak.doubt().is_none(), was_healthy);
+            prop_assert_eq!(soak.wait_reason().is_none(), was_healthy);
             prop_assert!(soak.soaked.as_secs() <= known);
         }
     }
 
     /// Each number is the state of the check at one look.
     #[test]
-    fn only_time_with_passing_checks_counts_and_only_repeated_failures_are_harm(
+    fn only_time_with_passing_checks_counts_and_only_repeated_failures_are_a_regression(
         states in prop::collection::vec(prop_oneof![8 => Just(1), 1 => 2..=5], 1..120),
     ) {
         let states: Vec<_> = states.into_iter().map(|state| CheckState::try_from(state).unwrap()).collect();
@@ -245,7 +256,7 @@ proptest! {
             let ending = watched.look(at..at + 1, &well(), Some(*state));
             let first_failure = states.iter().position(|state| *state == CheckState::Failed);
             let is_repeated = *state == CheckState::Failed && first_failure.is_some_and(|first| ix >= first + 9);
-            prop_assert_eq!(matches!(ending, Err(Ending::Harm(_))), is_repeated);
+            prop_assert_eq!(matches!(ending, Err(SoakFailure::Regression(_))), is_repeated);
             if ending.is_err() {
                 break;
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    actions::{Attempt, Need, Needs},
+    actions::{AttemptResult, Needs, PrerequisiteOutcome},
     plan::{
         Plan,
         outcome::UnitOutcome,
@@ -27,7 +27,7 @@ pub(super) struct CutShort {
 
 impl CutShort {
     /// Waits until the run is abandoned, and returns an indeterminate result: the attempt may still take effect (D8).
-    pub(super) async fn attempt(&self) -> Attempt {
+    pub(super) async fn attempt(&self) -> AttemptResult {
         self.abandoned.cancelled().await;
         let reason = match self.target {
             Target::Cluster(_) => Reason::AnswerLost,
@@ -35,7 +35,7 @@ impl CutShort {
         };
         let target = self.plan.describe(self.target);
         let text = format!("the executor shut down before {target} answered; the change may have been made");
-        Attempt { sent: 1, ..Attempt::ended(Verdict::Unknown(Failure::new(reason, text))) }
+        AttemptResult { sent: 1, ..AttemptResult::ended(Verdict::Unknown(Failure::new(reason, text))) }
     }
 
     /// The same for the chart that a unit needs.
@@ -44,6 +44,6 @@ impl CutShort {
         let text = "the executor shut down while helm was running; its release may be left pending";
         let failure = || Failure::new(Reason::ChartPending, text);
         let clusters = self.plan.clusters_of(self.step, &self.target).iter();
-        clusters.map(|&cluster| Need::failed(cluster, UnitOutcome::Indeterminate, failure())).collect()
+        clusters.map(|&cluster| PrerequisiteOutcome::failed(cluster, UnitOutcome::Indeterminate, failure())).collect()
     }
 }

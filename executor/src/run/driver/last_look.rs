@@ -7,7 +7,7 @@ use tokio::{sync::mpsc, time::Instant};
 
 use super::{Control, Driver, Stage, progress::REPORT_EVERY};
 use crate::{
-    actions::{Actions, Relapse, Update},
+    actions::{Actions, LostReadiness, Update},
     plan::target::Target,
     run::{journal::Journal, report::Waiting, verdict},
 };
@@ -48,7 +48,7 @@ impl<F: Actions> Driver<F> {
     }
 
     /// Reports that the last look waits for an object, unless that was just said.
-    pub(super) fn recovering(&mut self, Relapse { step, cluster, ready }: Relapse) {
+    pub(super) fn recovering(&mut self, LostReadiness { step, cluster, ready }: LostReadiness) {
         if self.recovering.get(&(step, cluster)).is_some_and(|reported| reported.elapsed() < REPORT_EVERY) {
             return;
         }

@@ -3,7 +3,7 @@
 use switchyard_proto::v1;
 use tokio::time::{Duration, Instant, Interval, MissedTickBehavior, interval_at};
 
-use super::{Driver, Unit};
+use super::{Driver, RunningUnit};
 use crate::{
     actions::{Actions, Ready},
     plan::{
@@ -29,7 +29,7 @@ pub(super) fn checks() -> Interval {
 
 /// Current activity of a unit.
 #[derive(Clone, Debug)]
-pub(super) enum Phase {
+pub(super) enum UnitActivity {
     /// Waits for the answer to an attempt.
     Asked,
     /// Waits for the effect of a write.
@@ -41,31 +41,31 @@ pub(super) enum Phase {
 }
 
 /// The current wait of a unit.
-pub(super) struct Wait {
-    phase: Phase,
+pub(super) struct UnitWait {
+    phase: UnitActivity,
     attempts: u32,
     /// Time of the last report, or the start.
     reported: Instant,
 }
 
-impl Wait {
+impl UnitWait {
     pub(super) fn new(began: Instant) -> Self {
-        Self { phase: Phase::Asked, attempts: 0, reported: began }
+        Self { phase: UnitActivity::Asked, attempts: 0, reported: began }
     }
 
     /// Notes that an attempt begins.
     pub(super) fn attempt(&mut self, number: u32) {
-        self.phase = Phase::Asked;
+        self.phase = UnitActivity::Asked;
         self.attempts = number;
     }
 }
 
 /// A wait to report, sorted by the time of its last report.
-type At = (Instant, StepIx, Target);
+type ProgressQueueKey = (Instant, StepIx, Target);
 
 impl<F: Actions> Driver<F> {
     /// Sets the phase of a unit, unless it has ended.
-    pub(super) fn enter(&mut self, step: StepIx, target: Target, phase: Phase) {
+    pub(super) fn enter(&mut self, step: StepIx, target: Target, phase: UnitActivity) {
         if let Some(unit) = self.units.get_mut(&(step, target)) {
             unit.wait.phase = phase;
         }
@@ -76,7 +76,7 @@ impl<F: Actions> Driver<F> {
         let now = Instant::now();
         let waits = self.units.iter().map(|(at, unit)| (at, &unit.wait)).chain(&self.preparing);
         let due = waits.filter(|(_, wait)| wait.reported + REPORT_EVERY <= now);
-        let mut due: Vec<At> = due.map(|(&(step, target), wait)| (wait.reported, step, target)).collect();
+        let mut due: Vec<ProgressQueueKey> = due.map(|(&(step, target), wait)| (wait.reported, step, target)).collect();
         due.sort_unstable();
         due.truncate(AT_ONCE);
         for (_, step, target) in due {
@@ -99,20 +99,22 @@ impl<F: Actions> Driver<F> {
 }
 
 /// Describes what a unit waits for.
-fn waiting_for(plan: &Plan, step: StepIx, target: Target, unit: &Unit) -> (String, v1::Readiness) {
+fn waiting_for(plan: &Plan, step: StepIx, target: Target, unit: &RunningUnit) -> (String, v1::Readiness) {
     let unknown = v1::Readiness::Unspecified;
     match &unit.wait.phase {
-        Phase::Asked => (format!("an answer from {}", plan.describe(target)), unknown),
-        Phase::Paused => {
+        UnitActivity::Asked => (format!("an answer from {}", plan.describe(target)), unknown),
+        UnitActivity::Paused => {
             let why =
                 unit.end.last.as_ref().and_then(|last| last.as_ref().err()).map(|failure| failure.message.as_str());
             (format!("the next attempt: {}", why.unwrap_or_default()), unknown)
         }
-        Phase::Waiting(Ready { readiness, note, .. }) => (note.clone().unwrap_or_default(), *readiness),
-        Phase::Written if plan.steps[step].is_hook() => ("the hook to complete".into(), unknown),
-        Phase::Written if plan.operation == v1::Operation::Undeploy => ("the object to be deleted".into(), unknown),
-        Phase::Written => match plan.steps[step].first() {
-            Work::Direct(direct) if direct.head.is_definition() => ("the kind to be served".into(), unknown),
+        UnitActivity::Waiting(Ready { readiness, note, .. }) => (note.clone().unwrap_or_default(), *readiness),
+        UnitActivity::Written if plan.steps[step].is_hook() => ("the hook to complete".into(), unknown),
+        UnitActivity::Written if plan.operation == v1::Operation::Undeploy => {
+            ("the object to be deleted".into(), unknown)
+        }
+        UnitActivity::Written => match plan.steps[step].first() {
+            Work::Direct(direct) if direct.head.is_crd() => ("the kind to be served".into(), unknown),
             Work::Direct(_) | Work::Adapter(_) | Work::Hook(_) => {
                 ("the object to be ready".into(), v1::Readiness::Progressing)
             }

@@ -10,11 +10,11 @@ use futures::future::ready;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{Driver, Stage, Unit, Work, Worked, lanes};
+use super::{Driver, RunningUnit, Stage, UnitWorkKind, Worked, lanes};
 use crate::{
-    actions::{Actions, Attempt, Reversal},
+    actions::{Actions, AttemptResult, Reversal},
     plan::{
-        Mode, Node,
+        Node, RunMode,
         outcome::UnitOutcome,
         target::{StepIx, Steps, Target},
     },
@@ -25,7 +25,7 @@ use crate::{
     run::{
         report::UnitEnd,
         resume,
-        schedule::{Ending, Event, Schedule},
+        schedule::{Schedule, ScheduleEvent, StepOutcome},
     },
 };
 
@@ -87,7 +87,7 @@ impl<F: Actions> Driver<F> {
             ..Node::default()
         };
         let nodes: Vec<_> = self.plan.steps.iter().map(in_order).collect();
-        self.begin(Stage::Restoring, Schedule::new(Mode::Execute, &nodes, &lanes(&self.plan, &self.limits)));
+        self.begin(Stage::Restoring, Schedule::new(RunMode::Execute, &nodes, &lanes(&self.plan, &self.limits)));
     }
 
     /// Begins to revert the rest, which is mostly to delete what the run has created.
@@ -113,7 +113,7 @@ impl<F: Actions> Driver<F> {
         self.finished = false;
         self.stop = CancellationToken::new();
         self.timers.clear();
-        self.feed(if self.abandoned.is_cancelled() { Event::Cancel } else { Event::Begin });
+        self.feed(if self.abandoned.is_cancelled() { ScheduleEvent::Cancel } else { ScheduleEvent::Begin });
     }
 
     /// Reports whether the run may have changed a unit, and no earlier owner has recorded its rollback.
@@ -147,13 +147,14 @@ impl<F: Actions> Driver<F> {
     /// Ends a unit that has no errand. If its rollback has failed before, what it needs has to stay.
     pub(super) fn pass_over(&mut self, step: StepIx, target: Target) {
         let now = Instant::now();
-        self.units.entry((step, target)).or_insert_with(|| Unit::new(now));
+        self.units.entry((step, target)).or_insert_with(|| RunningUnit::new(now));
         let recorded =
             self.account.earlier.reverted.get(&step).and_then(|results| results.get(&target)?.error.as_ref());
         let failure = recorded.map(Failure::recorded).or_else(|| self.passes.ended.get(&(step, target))?.clone());
-        let attempt = failure.map_or_else(Attempt::nothing_to_revert, |why| Attempt::ended(Verdict::Refused(why)));
+        let attempt =
+            failure.map_or_else(AttemptResult::nothing_to_revert, |why| AttemptResult::ended(Verdict::Refused(why)));
         let nothing = Worked { attempt: Some(attempt), began: now, needs: Vec::new(), call: None };
-        self.work(step, target, Work::Attempt, ready(nothing));
+        self.work(step, target, UnitWorkKind::Attempt, ready(nothing));
     }
 
     /// Notes that a unit is not reverted, because `by` stays and needs it.
@@ -188,7 +189,7 @@ impl<F: Actions> Driver<F> {
         self.account.rollback.unit_reverted(step, target, outcome, unit);
     }
 
-    pub(super) fn step_reverted(&mut self, step: StepIx, ending: Ending) {
+    pub(super) fn step_reverted(&mut self, step: StepIx, ending: StepOutcome) {
         match self.stage {
             Stage::Forward | Stage::Checking | Stage::Restoring => {}
             Stage::Deleting if self.plan.options.require_ready => _ = self.reverted.insert(step, ending),

@@ -13,9 +13,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::{
-    actions::Done,
-    plan::{Direct, Head, Metadata, Options, Step, Variants, Version, Work, outcome::Patience, target::ClusterIx},
-    run::{journal::Reader, report::RunIds},
+    actions::UnitSuccess,
+    plan::{
+        DeployedVersion, DirectObject, ManifestHead, ManifestMetadata, Options, Step, Variants, Work,
+        outcome::RetryPolicy, target::ClusterIx,
+    },
+    run::{journal::JournalReader, report::RunIds},
 };
 
 /// Returns duration and result of an attempt, from component name, cluster number and attempt number.
@@ -28,15 +31,15 @@ struct Scripted {
 }
 
 impl Actions for Scripted {
-    async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
+    async fn attempt(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         let name = self.plan.steps[order.step].component.name.clone();
         let Target::Cluster(ClusterIx(cluster)) = order.target else { panic!("there are no adapters here") };
         self.started.lock().unwrap().push((name.clone(), cluster));
         assert_ne!(name, "panics", "as the test wants it");
         let (takes, result) = (self.script)(&name, cluster, order.attempt);
         sleep(takes).await;
-        let done = Done::new(v1::Change::Created, None);
-        Attempt::new(result.map(|()| done), 1, Vec::new())
+        let done = UnitSuccess::new(v1::Change::Created, None);
+        AttemptResult::new(result.map(|()| done), 1, Vec::new())
     }
 
     /// Fails after 100 s; panics if the chart's URL is `panics`.
@@ -44,8 +47,9 @@ impl Actions for Scripted {
         let chart = self.plan.steps[step].chart.clone().expect("only steps with a chart are prepared");
         assert_ne!(chart.url, "panics", "as the test wants it");
         let needs = |outcome| {
-            let need =
-                |&cluster| Need::failed(cluster, outcome, Failure::new(Reason::ChartFailed, "as the test wants it"));
+            let need = |&cluster| {
+                PrerequisiteOutcome::failed(cluster, outcome, Failure::new(Reason::ChartFailed, "as the test wants it"))
+            };
             self.plan.clusters_of(step, &target).iter().map(need).collect()
         };
         tokio::select! {
@@ -58,22 +62,22 @@ impl Actions for Scripted {
         }
     }
 
-    async fn roll_back(self: Arc<Self>, order: Order) -> Attempt {
+    async fn roll_back(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         let name = self.plan.steps[order.step].component.name.clone();
         let Target::Cluster(ClusterIx(cluster)) = order.target else { panic!("there are no adapters here") };
         let (takes, result) = (self.script)(&format!("undo {name}"), cluster, order.attempt);
         self.started.lock().unwrap().push((format!("undo {name}"), cluster));
         sleep(takes).await;
-        let done = Done::new(v1::Change::Removed, None);
-        Attempt::new(result.map(|()| done), 1, Vec::new())
+        let done = UnitSuccess::new(v1::Change::Removed, None);
+        AttemptResult::new(result.map(|()| done), 1, Vec::new())
     }
 
-    async fn clear_up(self: Arc<Self>, _: Progress) -> Needs {
+    async fn clear_up(self: Arc<Self>, _: ProgressReporter) -> Needs {
         Vec::new()
     }
 
-    async fn left_overs(self: Arc<Self>, _: v1::Verdict, _: CancellationToken) -> crate::actions::Search {
-        crate::actions::Search::default()
+    async fn left_overs(self: Arc<Self>, _: v1::Verdict, _: CancellationToken) -> crate::actions::LeftOverResults {
+        crate::actions::LeftOverResults::default()
     }
 }
 
@@ -85,10 +89,10 @@ fn plan(text: &str) -> Arc<Plan> {
         let position = |name: &str| steps.iter().position(|step| step.component.name == name).expect("comes earlier");
         let depends_on = dependencies.split(',').map(str::trim).filter(|name| !name.is_empty());
         let depends_on = depends_on.map(|name| StepIx(position(name) as u32)).collect();
-        let head = Head {
+        let head = ManifestHead {
             api_version: "v1".into(),
             kind: "ConfigMap".into(),
-            metadata: Metadata { name: name.trim().into(), namespace: None },
+            metadata: ManifestMetadata { name: name.trim().into(), namespace: None },
         };
         steps.push(Step {
             id: format!("id-{}", name.trim()),
@@ -97,7 +101,7 @@ fn plan(text: &str) -> Arc<Plan> {
             left_out: Vec::new(),
             runs_after: Vec::new(),
             chart: None,
-            variants: Variants::new(vec![Work::Direct(Direct::new(
+            variants: Variants::new(vec![Work::Direct(DirectObject::new(
                 vec![ClusterIx(0), ClusterIx(1)],
                 bytes::Bytes::new(),
                 head,
@@ -113,7 +117,7 @@ fn plan(text: &str) -> Arc<Plan> {
         design: v1::DesignRef::default(),
         clusters: vec!["east".into(), "west".into()].into(),
         clusters_differ: false,
-        versions: vec![Version::default(); 2].into(),
+        versions: vec![DeployedVersion::default(); 2].into(),
         adapters: Vec::new().into(),
         instance: String::new(),
         has_outer_id: false,
@@ -180,7 +184,7 @@ struct Seen {
     summary: v1::RunSummary,
 }
 
-async fn read(mut reader: Reader) -> Seen {
+async fn read(mut reader: JournalReader) -> Seen {
     let mut results = HashMap::new();
     let mut order = Vec::new();
     let mut summary = None;
@@ -190,14 +194,14 @@ async fn read(mut reader: Reader) -> Seen {
             assert!(summary.is_none(), "nothing follows the summary");
             let message = event.message().unwrap();
             match message.event.unwrap() {
-                Entry::StepProgress(it) => progress.push((message.time.unwrap(), it)),
+                Entry::StepProgress(step_progress) => progress.push((message.time.unwrap(), step_progress)),
                 Entry::StepResult(result) => {
                     let name = result.component.as_ref().unwrap().name.clone();
                     order.push(name.clone());
                     let is_second = !result.rolled_back.is_empty();
                     assert_eq!(results.insert(name, result).is_some(), is_second, "one result a step, and one more");
                 }
-                Entry::Summary(it) => summary = Some(it),
+                Entry::Summary(run_summary) => summary = Some(run_summary),
                 _ => {}
             }
         }
@@ -232,7 +236,7 @@ async fn carry_out_within(
         });
     }
     let limits = plan.clusters.iter().map(|_| Limit::Fixed(bound)).collect();
-    run(Account::new(plan, ids, journal.clone(), Arc::default()), actions.clone(), limits, controls, async |_| {
+    run(RunReport::new(plan, ids, journal.clone(), Arc::default()), actions.clone(), limits, controls, async |_| {
         Vec::new()
     })
     .await;
@@ -253,9 +257,9 @@ fn refused() -> Verdict {
 }
 
 fn throttled() -> Verdict {
-    let patience = Patience { budget: Duration::from_secs(30), tries: 100 };
+    let retry_policy = RetryPolicy { budget: Duration::from_secs(30), tries: 100 };
     let failure = Failure::new(Reason::Throttled, "busy");
-    Verdict::Again { failure, after: Some(SECOND), patience, lost: false }
+    Verdict::Again { failure, after: Some(SECOND), retry_policy, lost: false }
 }
 
 #[tokio::test(start_paused = true)]
@@ -414,14 +418,20 @@ async fn what_is_waited_for_is_reported_now_and_then() {
     };
     let (seen, _) = carry_out(plan("slow; busy; quick"), script, None).await;
     let of = |step: &str| {
-        let of_step = seen.progress.iter().filter(move |(_, it)| it.step_id == format!("id-{step}"));
-        of_step.map(|(_, it)| (it.waiting_for.clone(), it.attempts, it.readiness())).collect::<Vec<_>>()
+        let of_step = seen.progress.iter().filter(move |(_, progress)| progress.step_id == format!("id-{step}"));
+        of_step
+            .map(|(_, progress)| (progress.waiting_for.clone(), progress.attempts, progress.readiness()))
+            .collect::<Vec<_>>()
     };
-    let answer = ("an answer from cluster east".to_owned(), 1, v1::Readiness::Unspecified);
-    assert_eq!(of("slow"), vec![answer; 3]);
+    let awaiting_response = ("an answer from cluster east".to_owned(), 1, v1::Readiness::Unspecified);
+    assert_eq!(of("slow"), vec![awaiting_response; 3]);
     assert!(of("busy").iter().any(|(text, attempts, _)| text.contains("busy") && *attempts > 1), "{:?}", of("busy"));
     assert_eq!(of("quick"), []);
-    assert!(seen.progress.iter().all(|(_, it)| it.target == Some(v1::step_progress::Target::Cluster("east".into()))));
+    assert!(
+        seen.progress
+            .iter()
+            .all(|(_, progress)| progress.target == Some(v1::step_progress::Target::Cluster("east".into())))
+    );
 }
 
 #[tokio::test(start_paused = true)]

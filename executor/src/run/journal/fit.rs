@@ -151,7 +151,7 @@ mod tests {
         };
         let failed = |event: &Event| match event {
             Event::StepResult(result) => {
-                let failed = result.targets.iter().filter(|it| it.outcome() == v1::Outcome::Failed);
+                let failed = result.targets.iter().filter(|target| target.outcome() == v1::Outcome::Failed);
                 failed.map(|target| target.error.as_ref().unwrap().message.len()).collect::<Vec<_>>()
             }
             _ => Vec::new(),

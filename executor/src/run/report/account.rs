@@ -1,6 +1,6 @@
 //! The account of one run: records what happens, and writes it to the journal as messages of the contract.
 
-mod relapses;
+mod lost_readiness;
 mod resumed;
 
 use std::{
@@ -16,21 +16,21 @@ use tracing::Span;
 
 pub(crate) use self::resumed::without_rows;
 use super::{
-    causes::{Causes, Stop},
+    causes::{Causes, RunCancellation},
     duration, failure,
-    hooks::Hooks,
+    hooks::HookSummary,
     is_not_ready,
-    left_overs::LeftOvers,
+    left_overs::LeftOverSummary,
     missing, named, prerequisite,
     rollback::Rollback,
-    states::States,
-    summary::{self, Row},
+    states::ClusterStateCollector,
+    summary::{self, StepSummary},
     target_result,
     telemetry::{self, Problem, Spans},
     unit::UnitEnd,
 };
 use crate::{
-    actions::{HookReport, Need, Needs, Search},
+    actions::{HookReport, LeftOverResults, Needs, PrerequisiteOutcome},
     plan::{
         Plan,
         outcome::UnitOutcome,
@@ -45,9 +45,9 @@ use crate::{
             Journal,
             fit::{MAX_EVENT, repeated},
         },
-        schedule::{Ending, Hold},
-        state::{self, Mark},
-        verdict::{self, Counts, Facts, Prune},
+        schedule::{Hold, StepOutcome},
+        state::{self, WorkResult},
+        verdict::{self, Counts, PruneStatus, VerdictFacts},
     },
     telemetry::attributes,
 };
@@ -98,7 +98,7 @@ pub(crate) struct Waiting {
 }
 
 /// A step that has begun and not ended yet.
-struct Open {
+struct RunningStep {
     began: Instant,
     span: Span,
     /// Results by cluster. The result of an adapter has no cluster, and so comes before those of the clusters it acted on.
@@ -110,7 +110,7 @@ struct Open {
     problem: Option<Problem>,
 }
 
-impl Open {
+impl RunningStep {
     fn new(began: Instant, span: Span) -> Self {
         Self { began, span, targets: Vec::new(), needs: Vec::new(), diff_bytes: 0, problem: None }
     }
@@ -128,7 +128,7 @@ impl Open {
 }
 
 /// The state of a run, as reported so far.
-pub(crate) struct Account {
+pub(crate) struct RunReport {
     pub(crate) plan: Arc<Plan>,
     pub(crate) journal: Arc<Journal>,
     pub(crate) earlier: Arc<ResumeState>,
@@ -136,25 +136,25 @@ pub(crate) struct Account {
     ids: RunIds,
     /// When this owner began, and how long the run had lasted by then.
     began: (Instant, Duration),
-    open: HashMap<StepIx, Open>,
-    ended: Steps<Option<Row>>,
+    open: HashMap<StepIx, RunningStep>,
+    ended: Steps<Option<StepSummary>>,
     spans: Spans,
     /// The step that wrote each object first, by target and uid of the object.
     writers: HashMap<(Target, String), StepIx>,
     /// Size of all `StepProgress` events so far, in bytes.
     progress_bytes: usize,
     /// Whether a unit that was cancelled is indeterminate, because an earlier owner may have written it.
-    has_doubted: bool,
+    has_indeterminate_unit: bool,
     /// The first step that fails the run because its object has ceased to be ready.
-    relapsed: Option<StepIx>,
+    first_no_longer_ready: Option<StepIx>,
     causes: Causes,
-    states: States,
-    pub(crate) left_overs: LeftOvers,
+    states: ClusterStateCollector,
+    pub(crate) left_overs: LeftOverSummary,
     pub(crate) rollback: Rollback,
-    pub(crate) hooks: Hooks,
+    pub(crate) hooks: HookSummary,
 }
 
-impl Account {
+impl RunReport {
     /// Creates the account of a run that begins or continues now.
     pub(crate) fn new(plan: Arc<Plan>, ids: RunIds, journal: Arc<Journal>, earlier: Arc<ResumeState>) -> Self {
         Self {
@@ -165,12 +165,12 @@ impl Account {
             spans: Spans::new(plan.clone()),
             writers: HashMap::new(),
             progress_bytes: 0,
-            has_doubted: false,
-            relapsed: None,
+            has_indeterminate_unit: false,
+            first_no_longer_ready: None,
             causes: Causes::new(plan.clone()),
-            states: States::new(&plan),
-            left_overs: LeftOvers::new(&earlier),
-            hooks: Hooks::new(&plan, &earlier),
+            states: ClusterStateCollector::new(&plan),
+            left_overs: LeftOverSummary::new(&earlier),
+            hooks: HookSummary::new(&plan, &earlier),
             rollback: Rollback::new(plan.clone(), earlier.clone(), ids.run_id.clone()),
             plan,
             journal,
@@ -188,7 +188,7 @@ impl Account {
                 step_id: step.id.clone(),
                 component: step.component.name.clone(),
             }));
-            Open::new(Instant::now(), spans.of_step(step))
+            RunningStep::new(Instant::now(), spans.of_step(step))
         });
         open.span.clone()
     }
@@ -203,7 +203,10 @@ impl Account {
         if !needs.is_empty() {
             self.recorder.note(|| {
                 let results = needs.iter().map(|need| prerequisite(&self.plan, step, need)).collect();
-                Checkpoint::Charts(checkpoint::Charts { unit: checkpoint::Unit::new(step, target), results })
+                Checkpoint::Charts(checkpoint::ChartsCheckpoint {
+                    unit: checkpoint::CheckpointUnit::new(step, target),
+                    results,
+                })
             });
         }
         self.opened(step).needs.extend(needs);
@@ -241,7 +244,7 @@ impl Account {
 
     fn cancel(&mut self, by: v1::CancelledBy, reason: String) {
         // A caller who has cancelled the run does not want it repeated.
-        self.stop(Stop { by, reason, is_retryable: by != v1::CancelledBy::Caller });
+        self.stop(RunCancellation { by, reason, is_retryable: by != v1::CancelledBy::Caller });
     }
 
     /// Records that the run stops because a step did not succeed.
@@ -249,10 +252,10 @@ impl Account {
         let is_retryable = self.causes.failure_of(failed).is_some_and(|why| why.retryable);
         let component = repeated(&self.plan.steps[failed].component.name);
         let reason = format!("component {component} {}", self.causes.did_not(failed));
-        self.stop(Stop { by: v1::CancelledBy::Failure, reason, is_retryable });
+        self.stop(RunCancellation { by: v1::CancelledBy::Failure, reason, is_retryable });
     }
 
-    fn stop(&mut self, stop: Stop) {
+    fn stop(&mut self, stop: RunCancellation) {
         let by = stop.by.as_str_name();
         let reason = &stop.reason;
         tracing::info!({ attributes::RUN_ID } = self.ids.run_id, by, reason, "stopping the run");
@@ -273,8 +276,8 @@ impl Account {
                 unit.into_results(&self.plan, step, target, outcome.into())
             }
             None => {
-                let (outcome, why) = match self.doubt_about(step, target) {
-                    Some(doubt) => (v1::Outcome::Indeterminate, Some(doubt)),
+                let (outcome, why) = match self.indeterminate_failure(step, target) {
+                    Some(indeterminate_failure) => (v1::Outcome::Indeterminate, Some(indeterminate_failure)),
                     None => (outcome.into(), self.causes.not_attempted()),
                 };
                 let result = target_result(&self.plan, step, target, outcome);
@@ -323,7 +326,7 @@ impl Account {
                 }
             }
             Some(Err(why)) => {
-                self.causes.mark(why);
+                self.causes.set_retryable(why);
                 if unit.sent > 1 {
                     why.message.push_str(&format!("; given up after {} attempts in {:.1?}", unit.sent, unit.elapsed));
                 }
@@ -341,12 +344,12 @@ impl Account {
     fn add_results(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, results: Results, sent: usize) {
         let own = &results[0].1;
         self.hooks.note(&self.plan.steps[step].component.name, own);
-        let is_doubted = outcome == UnitOutcome::Cancelled && own.outcome() == v1::Outcome::Indeterminate;
-        self.has_doubted |= is_doubted;
+        let is_indeterminate = outcome == UnitOutcome::Cancelled && own.outcome() == v1::Outcome::Indeterminate;
+        self.has_indeterminate_unit |= is_indeterminate;
         if outcome == UnitOutcome::NotReady {
             self.causes.not_ready(step, target, &results);
         }
-        if let Some(error) = own.error.as_ref().filter(|_| outcome != UnitOutcome::Cancelled || is_doubted) {
+        if let Some(error) = own.error.as_ref().filter(|_| outcome != UnitOutcome::Cancelled || is_indeterminate) {
             self.causes.failed(step, error);
         }
         for (position, (at, result)) in results.into_iter().enumerate() {
@@ -358,12 +361,12 @@ impl Account {
     }
 
     /// Records the result of a step. `would_be_withheld` is set in a dry run if a real run would have withheld the step.
-    pub(crate) fn step_ended(&mut self, ix: StepIx, mut ending: Ending, would_be_withheld: Option<Hold>) {
-        if ending == Ending::Cancelled {
-            self.end_units_in_doubt(ix);
+    pub(crate) fn step_ended(&mut self, ix: StepIx, mut ending: StepOutcome, would_be_withheld: Option<Hold>) {
+        if ending == StepOutcome::Cancelled {
+            self.end_indeterminate_units(ix);
             let mut targets = self.open.get(&ix).into_iter().flat_map(|open| &open.targets);
-            if targets.any(|(_, it)| it.outcome() == v1::Outcome::Indeterminate) {
-                ending = Ending::Indeterminate;
+            if targets.any(|(_, result)| result.outcome() == v1::Outcome::Indeterminate) {
+                ending = StepOutcome::Indeterminate;
             }
         }
         let plan = self.plan.clone();
@@ -380,23 +383,23 @@ impl Account {
             ..Default::default()
         };
         let mut because = match ending {
-            Ending::Succeeded => String::new(),
-            Ending::Failed | Ending::Indeterminate | Ending::NotReady => {
+            StepOutcome::Succeeded => String::new(),
+            StepOutcome::Failed | StepOutcome::Indeterminate | StepOutcome::NotReady => {
                 self.causes.failure_of(ix).map(|failure| failure.message.clone()).unwrap_or_default()
             }
-            Ending::Cancelled => self.causes.not_attempted().map(|why| why.message).unwrap_or_default(),
-            Ending::Withheld(hold) => {
+            StepOutcome::Cancelled => self.causes.not_attempted().map(|why| why.message).unwrap_or_default(),
+            StepOutcome::Withheld(hold) => {
                 let (withheld, because) = self.causes.withheld(hold);
                 result.withheld = Some(withheld);
-                let doubt = "; the run's earlier executor may have carried it out before that failure";
-                if self.is_in_doubt(ix) { because + doubt } else { because }
+                let caveat = "; the run's earlier executor may have carried it out before that failure";
+                if self.is_indeterminate(ix) { because + caveat } else { because }
             }
         };
         let mut open = self.open.remove(&ix);
         // In the order of the plan, not of arrival.
         open.iter_mut().for_each(|open| open.targets.sort_by_key(|(at, _)| *at));
         let targets = open.as_ref().map_or(&[][..], |open| &open.targets);
-        self.states.step_ended(&plan, ix, targets, |target| earlier.in_doubt.contains(&(ix, target)));
+        self.states.step_ended(&plan, ix, targets, |target| earlier.indeterminate.contains(&(ix, target)));
         match open {
             Some(mut open) => {
                 result.elapsed = duration(open.began.elapsed());
@@ -408,18 +411,21 @@ impl Account {
                     because.extend(result.prerequisites.iter().filter_map(missing));
                 }
                 // A wait that only reports has no failure, but the trace says what it has found.
-                let late =
-                    result.targets.iter().filter(|it| is_not_ready(it.readiness())).find_map(|it| it.warnings.last());
+                let late = result
+                    .targets
+                    .iter()
+                    .filter(|target| is_not_ready(target.readiness()))
+                    .find_map(|target| target.warnings.last());
                 let shown = late.filter(|_| because.is_empty()).unwrap_or(&because);
                 self.spans.ended(ix, &open.span, outcome, shown, open.problem.as_ref());
             }
             None => {
                 result.elapsed = duration(Duration::ZERO);
-                if ending == Ending::Cancelled {
+                if ending == StepOutcome::Cancelled {
                     result.error = self.causes.not_attempted().as_ref().map(failure);
                 }
                 let root = match ending {
-                    Ending::Withheld(Hold { root, .. }) => Some(root),
+                    StepOutcome::Withheld(Hold { root, .. }) => Some(root),
                     _ => None,
                 };
                 if recorded.is_none() {
@@ -428,7 +434,7 @@ impl Account {
             }
         }
         let at = recorded.map_or_else(|| self.elapsed(), |(_, at)| *at);
-        let row = self.ended[ix].insert(Row::new(&plan, step, &result, because, at));
+        let row = self.ended[ix].insert(StepSummary::new(&plan, step, &result, because, at));
         if let Some((recorded, _)) = recorded {
             row.outcome = recorded.outcome();
             self.rollback.keep(ix, recorded);
@@ -444,14 +450,19 @@ impl Account {
         before + began.elapsed()
     }
 
-    fn prerequisite(&mut self, step: StepIx, mut need: Need, of_step: v1::Outcome) -> v1::PrerequisiteResult {
+    fn prerequisite(
+        &mut self,
+        step: StepIx,
+        mut need: PrerequisiteOutcome,
+        of_step: v1::Outcome,
+    ) -> v1::PrerequisiteResult {
         if let Err(failed) = &mut need.result {
-            self.causes.mark(&mut failed.failure);
+            self.causes.set_retryable(&mut failed.failure);
         }
         let result = prerequisite(&self.plan, step, &need);
         // The failure of a chart does not affect the verdict, so it counts only beside that of its component.
         if result.error.is_none() || of_step != v1::Outcome::Succeeded {
-            self.states.add(need.cluster, Mark::of(result.outcome(), result.change(), result.error.as_ref()));
+            self.states.add(need.cluster, WorkResult::of(result.outcome(), result.change(), result.error.as_ref()));
         }
         result
     }
@@ -464,9 +475,9 @@ impl Account {
     /// Returns the step because of which the run has to be rolled back, if it has to: the one that has `failed` or, after a stop
     /// that counts as a failure, the first that has not reached its goal.
     pub(crate) fn cause_of_rollback(&self, failed: Option<StepIx>) -> Option<StepIx> {
-        let failed = if self.plan.rolls_back() { self.relapsed.or(failed) } else { None };
+        let failed = if self.plan.rolls_back() { self.first_no_longer_ready.or(failed) } else { None };
         let failed = failed.and_then(|step| self.own_failure(step));
-        let is_short = |row: &Row| {
+        let is_short = |row: &StepSummary| {
             row.outcome != v1::Outcome::Succeeded || (self.plan.options.require_ready && is_not_ready(row.readiness))
         };
         let stop = self
@@ -492,7 +503,7 @@ impl Account {
 
     /// Records the result of reverting a step, and sends the step's result again. `changed` are the targets that the run
     /// may have changed, in order.
-    pub(crate) fn step_reverted(&mut self, step: StepIx, ending: Ending, changed: &[Target]) {
+    pub(crate) fn step_reverted(&mut self, step: StepIx, ending: StepOutcome, changed: &[Target]) {
         self.rollback.complete(step, ending, changed);
         self.states.step_reverted(&self.plan, step, changed, self.rollback.results(step), self.earlier.is_of_rollout);
         if let Some(result) = self.ended[step].as_mut().and_then(|row| self.rollback.step_reverted(step, row)) {
@@ -517,7 +528,7 @@ impl Account {
     }
 
     /// Reports the objects of the design that are no longer in the plan.
-    pub(crate) fn left_over(&mut self, search: Search) {
+    pub(crate) fn left_over(&mut self, search: LeftOverResults) {
         search.found.iter().for_each(|left_over| self.spans.left_over(left_over));
         self.left_overs.found(&self.plan, search, &self.journal);
     }
@@ -525,19 +536,19 @@ impl Account {
     /// Records that all left-overs have been reported.
     pub(crate) fn search_ended(&mut self) {
         self.pruned_earlier(self.left_overs.is_complete());
-        let LeftOvers { is_searched, warnings, .. } = &self.left_overs;
+        let LeftOverSummary { is_searched, warnings, .. } = &self.left_overs;
         let searched = || checkpoint::Searched { is_done: *is_searched, warnings: warnings.clone() };
         self.recorder.note(|| Checkpoint::Searched(searched()));
     }
 
     /// Returns what the verdict depends on, as far as the run has got.
-    pub(crate) fn facts(&self) -> Facts {
+    pub(crate) fn facts(&self) -> VerdictFacts {
         let rows = || self.ended.iter().flatten();
-        Facts {
+        VerdictFacts {
             steps: Counts::of(rows().map(|row| row.outcome).chain(self.hooks.outcomes())),
             stopped_by: self.causes.stop.as_ref().map(|stop| stop.by),
             // A run that only rolls back has neither failed nor deployed its plan.
-            cancelled_in_doubt: self.has_doubted || self.earlier.reverts.is_some(),
+            cancelled_indeterminate: self.has_indeterminate_unit || self.earlier.reverts.is_some(),
             lacks_readiness: self.plan.options.require_ready && rows().any(|row| is_not_ready(row.readiness)),
             prune: self.left_overs.prune(&self.plan),
             gives_up: self.earlier.given_up.is_some(),
@@ -551,42 +562,50 @@ impl Account {
 
     /// Returns the state of each cluster, as far as the run has got.
     pub(crate) fn cluster_states(&self) -> Clusters<v1::DeploymentState> {
-        let (marks, run) = self.marks(verdict::decide(self.facts()));
-        marks
+        let (work_results, run) = self.work_results(verdict::decide(self.facts()));
+        work_results
             .iter()
-            .map(|mark| if self.plan.tests() { Default::default() } else { state::of_cluster(*mark, run) })
+            .map(
+                |work_result| if self.plan.tests() { Default::default() } else { state::of_cluster(*work_result, run) },
+            )
             .collect()
     }
 
-    fn marks(&self, verdict: v1::Verdict) -> (Clusters<Option<Mark>>, state::Run) {
+    fn work_results(&self, verdict: v1::Verdict) -> (Clusters<Option<WorkResult>>, state::RunFacts) {
         let plan = &self.plan;
         let has_succeeded = verdict == v1::Verdict::Succeeded;
-        let pending = (self.left_overs.prune(plan) == Prune::Pending && !has_succeeded).then(Mark::default);
+        let pending = (self.left_overs.prune(plan) == PruneStatus::Pending && !has_succeeded).then(WorkResult::default);
         let of_left_overs = plan.clusters.iter_enumerated().flat_map(|(at, name)| {
-            self.left_overs.marks.get(name).copied().into_iter().chain(pending).map(move |mark| (at, mark))
+            self.left_overs
+                .work_results
+                .get(name)
+                .copied()
+                .into_iter()
+                .chain(pending)
+                .map(move |work_result| (at, work_result))
         });
-        let run = state::Run {
+        let run = state::RunFacts {
             undeploys: plan.undeploys(),
             has_succeeded,
             is_rolled_back: !self.rollback.because.is_empty(),
         };
-        (self.states.marks(plan, of_left_overs.chain(self.hooks.marks())), run)
+        (self.states.work_results(plan, of_left_overs.chain(self.hooks.work_results())), run)
     }
 
     /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
     /// Lease on any cluster.
     pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool, more_warnings: Vec<String>) -> Finished {
-        let Facts { steps: counts, stopped_by, .. } = self.facts();
+        let VerdictFacts { steps: counts, stopped_by, .. } = self.facts();
         let elapsed = self.elapsed();
-        let (marks, run) = self.marks(verdict);
+        let (work_results, run) = self.work_results(verdict);
         self.spans.run_ended(verdict, self.causes.stop.as_ref().map(|stop| (stop.by, stop.reason.as_str())));
         let Self { plan, journal, earlier, ids, ended, left_overs, hooks, causes, rollback, .. } = self;
         let cancel_reason = causes.stop.map(|stop| stop.reason).unwrap_or_default();
-        let LeftOvers { total, kept, is_searched, mut warnings, .. } = left_overs;
+        let LeftOverSummary { total, kept, is_searched, mut warnings, .. } = left_overs;
         warnings.splice(..0, hooks.into_warnings(run.is_rolled_back));
         warnings.extend(more_warnings);
         warnings.extend(plan.warning_about_waves());
-        let (state, clusters) = States::decide(&plan, &marks, run, &rollback.not_ready);
+        let (state, clusters) = ClusterStateCollector::decide(&plan, &work_results, run, &rollback.not_ready);
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
         let may_have_left_overs = !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();
         if may_have_left_overs && !is_searched && earlier.reverts.is_none() && plan.options.prune != v1::Prune::Never {
@@ -602,7 +621,7 @@ impl Account {
         finished
     }
 
-    fn opened(&mut self, step: StepIx) -> &mut Open {
+    fn opened(&mut self, step: StepIx) -> &mut RunningStep {
         self.open.get_mut(&step).expect("a step is open while it is worked on")
     }
 }

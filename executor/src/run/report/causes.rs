@@ -23,13 +23,13 @@ pub(super) struct Causes {
     /// The first failure of each step, without its causes: the results of withheld steps repeat only the message.
     failures: HashMap<StepIx, Failure>,
     /// `None` unless the run was cancelled, or stopped by a failure.
-    pub(super) stop: Option<Stop>,
+    pub(super) stop: Option<RunCancellation>,
     /// Why the run is ended instead of continued, if it has lost its executor.
     pub(super) lost: Option<String>,
 }
 
 /// Who stopped a run, and why.
-pub(super) struct Stop {
+pub(super) struct RunCancellation {
     pub(super) by: v1::CancelledBy,
     pub(super) reason: String,
     /// Whether running the plan again makes sense.
@@ -64,7 +64,7 @@ impl Causes {
 
     /// Returns the failure for work that was not attempted, if the run was stopped.
     pub(super) fn not_attempted(&self) -> Option<Failure> {
-        let Stop { reason, is_retryable, .. } = self.stop.as_ref()?;
+        let RunCancellation { reason, is_retryable, .. } = self.stop.as_ref()?;
         Some(Failure {
             retryable: *is_retryable,
             ..Failure::new(Reason::Cancelled, format!("not attempted: {reason}"))
@@ -72,15 +72,15 @@ impl Causes {
     }
 
     /// Sets `retryable` of a failure that the stop has caused.
-    pub(super) fn mark(&self, failure: &mut Failure) {
+    pub(super) fn set_retryable(&self, failure: &mut Failure) {
         if let (Reason::Cancelled, Some(stop)) = (failure.reason, &self.stop) {
             failure.retryable = stop.is_retryable;
         }
     }
 
     /// Returns the failure for an object without a result, which an earlier owner may have applied, removed or deleted.
-    pub(super) fn doubt(&self, did: &str) -> Failure {
-        let why = self.lost.as_ref().or(self.stop.as_ref().map(|it| &it.reason));
+    pub(super) fn indeterminate(&self, did: &str) -> Failure {
+        let why = self.lost.as_ref().or(self.stop.as_ref().map(|stop| &stop.reason));
         let why = why.map(|why| format!("; {why}")).unwrap_or_default();
         Failure::new(Reason::AnswerLost, format!("an executor that recorded no result for it may have {did} it{why}"))
     }

@@ -20,15 +20,15 @@ use crate::{
     },
     run::{
         journal::Journal,
-        state::{Effect, Mark},
+        state::{ClusterEffect, WorkResult},
     },
 };
 
 /// The hooks of a run.
 #[derive(Default)]
-pub(crate) struct Hooks {
+pub(crate) struct HookSummary {
     /// Outcome and mark of each recorded hook that has ended.
-    ended: Vec<(ClusterIx, v1::Outcome, Mark)>,
+    ended: Vec<(ClusterIx, v1::Outcome, WorkResult)>,
     /// The recorded hook that runs on each cluster.
     running: BTreeMap<ClusterIx, v1::TargetResult>,
     /// Names of the steps that have run as hooks.
@@ -36,7 +36,7 @@ pub(crate) struct Hooks {
     pub(crate) warnings: Vec<String>,
 }
 
-impl Hooks {
+impl HookSummary {
     pub(super) fn new(plan: &Plan, earlier: &ResumeState) -> Self {
         let mut hooks = Self::default();
         earlier.recorded_hooks.iter().for_each(|(at, result)| hooks.count(plan, *at, result));
@@ -86,13 +86,15 @@ impl Hooks {
 
     fn count(&mut self, plan: &Plan, at: ClusterIx, result: &v1::TargetResult) {
         // The hooks of a rollback achieve nothing of the plan, and a cluster is not rolled back unless they succeed.
-        let mark = Mark::of(result.outcome(), result.change(), result.error.as_ref());
+        let work_result = WorkResult::of(result.outcome(), result.change(), result.error.as_ref());
         match (plan.deploys(), result.outcome()) {
             (true, v1::Outcome::Succeeded) => {}
-            (true, outcome) => {
-                self.ended.push((at, outcome, Mark { effect: mark.effect.max(Effect::Changed), ..mark }))
-            }
-            (false, outcome) => self.ended.push((at, outcome, mark)),
+            (true, outcome) => self.ended.push((
+                at,
+                outcome,
+                WorkResult { effect: work_result.effect.max(ClusterEffect::Changed), ..work_result },
+            )),
+            (false, outcome) => self.ended.push((at, outcome, work_result)),
         }
     }
 
@@ -112,8 +114,8 @@ impl Hooks {
         self.ended.iter().map(|(_, outcome, _)| *outcome)
     }
 
-    pub(super) fn marks(&self) -> impl Iterator<Item = (ClusterIx, Mark)> {
-        self.ended.iter().map(|(at, _, mark)| (*at, *mark))
+    pub(super) fn work_results(&self) -> impl Iterator<Item = (ClusterIx, WorkResult)> {
+        self.ended.iter().map(|(at, _, work_result)| (*at, *work_result))
     }
 
     /// Returns the warnings for the summary.

@@ -6,16 +6,16 @@ use switchyard_proto::v1::{self, execute_response::Event};
 
 use super::{failure, keep_reason_name, kept_object, object};
 use crate::{
-    actions::{Fate, LeftOver, Search},
-    kubernetes::objects::lease::Inventory,
+    actions::{LeftOver, LeftOverResult, LeftOverResults},
+    kubernetes::objects::lease::KindInventory,
     plan::Plan,
-    policy::{deletion::Kept, deployment::Left, responses::failure::Failure, resume::ResumeState},
-    run::{journal::Journal, state::Mark, verdict::Prune},
+    policy::{deletion::KeepDecision, deployment::RemainingObjects, responses::failure::Failure, resume::ResumeState},
+    run::{journal::Journal, state::WorkResult, verdict::PruneStatus},
 };
 
 /// The left-overs of a run so far.
 #[derive(Default)]
-pub(crate) struct LeftOvers {
+pub(crate) struct LeftOverSummary {
     /// All that were reported.
     pub(super) total: u32,
     /// Objects that were reported as kept, in the plan or not.
@@ -31,26 +31,26 @@ pub(crate) struct LeftOvers {
     /// What the search may have missed.
     pub(super) warnings: Vec<String>,
     /// What the Leases should record, by the names of their clusters.
-    pub(crate) inventories: BTreeMap<String, Inventory>,
+    pub(crate) inventories: BTreeMap<String, KindInventory>,
     /// What remains of the prune, by the names of the clusters.
-    pub(super) marks: HashMap<String, Mark>,
+    pub(super) work_results: HashMap<String, WorkResult>,
     /// Cluster and uid of those that were reported; `None` unless the run has earlier owners.
     reported: Option<HashSet<(String, String)>>,
 }
 
-impl LeftOvers {
+impl LeftOverSummary {
     /// Begins with those that earlier owners have reported.
     pub(super) fn new(earlier: &ResumeState) -> Self {
         let mut all = Self { reported: earlier.is_resumed.then(HashSet::new), ..Self::default() };
         for left_over in &earlier.left_overs {
             all.is_new(left_over);
-            all.count(left_over, left_over.kept.as_ref().is_some_and(is_unmarked));
+            all.count(left_over, left_over.kept.as_ref().is_some_and(is_ownership_removed));
         }
         all
     }
 
     /// Reports what a search has found.
-    pub(super) fn found(&mut self, plan: &Plan, search: Search, journal: &Journal) {
+    pub(super) fn found(&mut self, plan: &Plan, search: LeftOverResults, journal: &Journal) {
         self.is_searched = search.is_done;
         self.warnings = search.warnings;
         self.inventories = search.inventories;
@@ -63,27 +63,32 @@ impl LeftOvers {
                 ..Default::default()
             };
             match fate {
-                Fate::Left => {}
-                Fate::Gone(change) => {
+                LeftOverResult::Left => {}
+                LeftOverResult::Gone(change) => {
                     message.outcome = v1::Outcome::Succeeded.into();
                     message.change = change.into();
                 }
-                Fate::Failed(outcome, why) => {
+                LeftOverResult::Failed(outcome, why) => {
                     message.outcome = outcome.into();
                     message.error = Some(failure(&why));
                 }
             }
-            self.report(message, kept.as_ref().is_some_and(Kept::is_of_others), journal);
+            self.report(message, kept.as_ref().is_some_and(KeepDecision::is_of_others), journal);
         }
     }
 
     /// Reports those that an earlier owner was about to delete, and that no search has found since. They are gone if a search
     /// was complete, and else in `doubt`.
-    pub(super) fn pruned_earlier(&mut self, pruning: &[v1::LeftOver], doubt: Option<Failure>, journal: &Journal) {
+    pub(super) fn pruned_earlier(
+        &mut self,
+        pruning: &[v1::LeftOver],
+        indeterminate_failure: Option<Failure>,
+        journal: &Journal,
+    ) {
         for mut left_over in pruning.iter().cloned() {
-            if let Some(doubt) = &doubt {
+            if let Some(indeterminate_failure) = &indeterminate_failure {
                 left_over.outcome = v1::Outcome::Indeterminate.into();
-                left_over.error = Some(failure(doubt));
+                left_over.error = Some(failure(indeterminate_failure));
             } else {
                 left_over.outcome = v1::Outcome::Succeeded.into();
                 left_over.change = v1::Change::Removed.into();
@@ -111,19 +116,19 @@ impl LeftOvers {
         self.is_complete() && self.left == 0
     }
 
-    pub(crate) fn left(&self) -> Left {
-        Left {
+    pub(crate) fn left(&self) -> RemainingObjects {
+        RemainingObjects {
             of_its_own: self.left > self.left_of_copies,
             of_copies: self.of_copies > 0,
             is_nothing: self.none_left(),
         }
     }
 
-    pub(super) fn prune(&self, plan: &Plan) -> Prune {
+    pub(super) fn prune(&self, plan: &Plan) -> PruneStatus {
         match self.failed {
-            0 if plan.prunes() && !self.is_searched => Prune::Pending,
-            0 => Prune::AsPlanned,
-            _ => Prune::Failed,
+            0 if plan.prunes() && !self.is_searched => PruneStatus::Pending,
+            0 => PruneStatus::AsPlanned,
+            _ => PruneStatus::Failed,
         }
     }
 
@@ -136,14 +141,17 @@ impl LeftOvers {
 
     /// Remembers a left-over, and reports whether no owner of the run has reported it before.
     fn is_new(&mut self, left_over: &v1::LeftOver) -> bool {
-        let uid = || left_over.object.as_ref().map(|it| it.uid.clone()).unwrap_or_default();
+        let uid = || left_over.object.as_ref().map(|object| object.uid.clone()).unwrap_or_default();
         self.reported.as_mut().is_none_or(|reported| reported.insert((left_over.cluster.clone(), uid())))
     }
 
     fn count(&mut self, left_over: &v1::LeftOver, is_of_others: bool) {
         self.total += 1;
-        let mark = Mark::of(left_over.outcome(), left_over.change(), left_over.error.as_ref());
-        self.marks.entry(left_over.cluster.clone()).and_modify(|known| *known = known.and(mark)).or_insert(mark);
+        let work_result = WorkResult::of(left_over.outcome(), left_over.change(), left_over.error.as_ref());
+        self.work_results
+            .entry(left_over.cluster.clone())
+            .and_modify(|known| *known = known.and(work_result))
+            .or_insert(work_result);
         self.failed += usize::from(left_over.error.is_some());
         match &left_over.kept {
             Some(kept) => self.count_kept(kept, is_of_others),
@@ -153,7 +161,7 @@ impl LeftOvers {
 }
 
 /// Reports whether the design has taken its marks off an object that stays.
-pub(super) fn is_unmarked(kept: &v1::KeptObject) -> bool {
+pub(super) fn is_ownership_removed(kept: &v1::KeptObject) -> bool {
     [v1::KeepReason::Protected, v1::KeepReason::Disowned]
         .into_iter()
         .any(|reason| kept.reason == keep_reason_name(reason))

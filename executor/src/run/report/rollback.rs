@@ -10,7 +10,7 @@ use switchyard_proto::v1;
 
 use super::{
     duration, failure, is_not_ready, kept_object, object,
-    summary::Row,
+    summary::StepSummary,
     target_result,
     telemetry::{self, Problem},
     unit::{UnitEnd, set_readiness},
@@ -22,11 +22,11 @@ use crate::{
         target::{ClusterIx, StepIx, Target},
     },
     policy::{
-        deletion::Kept,
+        deletion::KeepDecision,
         responses::failure::{Failure, Reason},
         resume::ResumeState,
     },
-    run::{journal::fit::repeated, schedule::Ending},
+    run::{journal::fit::repeated, schedule::StepOutcome},
 };
 
 /// Reason why the rest is not reverted.
@@ -109,7 +109,7 @@ impl Rollback {
         let mut first_results = self.first.get(&step).into_iter().flat_map(|first| &first.targets);
         if self.earlier.is_of_rollout && first_results.any(|first| first.change() == v1::Change::Created) {
             let message = format!("it is needed by the component {}, which stays", repeated(&by.component.name));
-            result.kept = Some(kept_object(&Kept::new(v1::KeepReason::StillNeeded, message)));
+            result.kept = Some(kept_object(&KeepDecision::new(v1::KeepReason::StillNeeded, message)));
         }
         self.targets.entry(step).or_default().insert(target, result);
     }
@@ -152,7 +152,7 @@ impl Rollback {
 
     /// Records the readiness of what was restored. `unit` is `None` if the wait did not begin.
     pub(crate) fn unit_awaited(&mut self, step: StepIx, target: Target, unit: Option<UnitEnd>) {
-        let Some(result) = self.targets.get_mut(&step).and_then(|it| it.get_mut(&target)) else { return };
+        let Some(result) = self.targets.get_mut(&step).and_then(|results| results.get_mut(&target)) else { return };
         let UnitEnd { last, span, .. } = unit.unwrap_or_default();
         match last {
             Some(Ok(done)) => set_readiness(result, done.readiness),
@@ -177,14 +177,14 @@ impl Rollback {
     }
 
     /// Gives a result to each of the `changed` targets of a step whose rollback has never begun.
-    pub(super) fn complete(&mut self, ix: StepIx, ending: Ending, changed: &[Target]) {
-        if ending == Ending::Cancelled && !self.earlier.reverted.contains_key(&ix) {
+    pub(super) fn complete(&mut self, ix: StepIx, ending: StepOutcome, changed: &[Target]) {
+        if ending == StepOutcome::Cancelled && !self.earlier.reverted.contains_key(&ix) {
             changed.iter().for_each(|&target| self.unit_reverted(ix, target, UnitOutcome::Cancelled, None));
         }
     }
 
     /// Records the result of reverting a step in its row, and returns the step's result if that is to be sent again.
-    pub(super) fn step_reverted(&mut self, ix: StepIx, ended: &mut Row) -> Option<v1::StepResult> {
+    pub(super) fn step_reverted(&mut self, ix: StepIx, ended: &mut StepSummary) -> Option<v1::StepResult> {
         let plan = self.plan.clone();
         let targets = self.targets.remove(&ix).unwrap_or_default();
         let is_recorded = self.earlier.reverted.contains_key(&ix);

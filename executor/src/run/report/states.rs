@@ -13,7 +13,7 @@ use crate::{
     },
     run::{
         journal::fit::keep_within,
-        state::{self, Effect, Mark, Run},
+        state::{self, ClusterEffect, RunFacts, WorkResult},
     },
 };
 
@@ -21,16 +21,16 @@ use crate::{
 const MAX_STATES: usize = 512 * 1024;
 
 /// The marks of a run.
-pub(super) struct States {
+pub(super) struct ClusterStateCollector {
     /// Those of steps that may still be reverted, in the order of each step's clusters.
-    revertible: HashMap<StepIx, Vec<Mark>>,
+    revertible: HashMap<StepIx, Vec<WorkResult>>,
     /// All others of each cluster together.
-    settled: Clusters<Option<Mark>>,
+    settled: Clusters<Option<WorkResult>>,
     /// The steps of adapters that were attempted, and whether only the adapter's word shows that they have succeeded.
     pub(super) adapter_calls: Clusters<Vec<(StepIx, bool)>>,
 }
 
-impl States {
+impl ClusterStateCollector {
     pub(super) fn new(plan: &Plan) -> Self {
         Self {
             revertible: HashMap::new(),
@@ -39,8 +39,8 @@ impl States {
         }
     }
 
-    pub(super) fn add(&mut self, at: ClusterIx, mark: Mark) {
-        self.settled[at] = Some(self.settled[at].map_or(mark, |known| known.and(mark)));
+    pub(super) fn add(&mut self, at: ClusterIx, work_result: WorkResult) {
+        self.settled[at] = Some(self.settled[at].map_or(work_result, |known| known.and(work_result)));
     }
 
     /// Takes the results of a step, sorted by their clusters. Without a result, it is unknown whether it was carried out if it
@@ -50,24 +50,25 @@ impl States {
         plan: &Plan,
         ix: StepIx,
         results: &[(Option<ClusterIx>, v1::TargetResult)],
-        is_in_doubt: impl Fn(Target) -> bool,
+        is_indeterminate: impl Fn(Target) -> bool,
     ) {
         let step = &plan.steps[ix];
         let find = |at| results.binary_search_by_key(&at, |(at, _)| *at).ok().map(|position| &results[position].1);
         let has_succeeded = |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Succeeded;
-        let mark = |&at: &ClusterIx| {
+        let work_result = |&at: &ClusterIx| {
             // What an adapter did on a cluster is known from the check there. If that cannot tell, the adapter's answer counts.
             let there = find(Some(at));
             let was_passed_over = |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Cancelled;
             let result =
                 there.filter(|result| has_succeeded(result) || was_passed_over(result)).or(find(None)).or(there);
             let Some(result) = result else {
-                let effect = if is_in_doubt(target(plan, step, at)) { Effect::Unknown } else { Effect::None };
-                return Mark { is_reached: false, effect };
+                let effect =
+                    if is_indeterminate(target(plan, step, at)) { ClusterEffect::Unknown } else { ClusterEffect::None };
+                return WorkResult { is_reached: false, effect };
             };
             let is_late = plan.options.require_ready && is_not_ready(result.readiness());
-            let mark = Mark::of(result.outcome(), result.change(), result.error.as_ref());
-            Mark { is_reached: has_succeeded(&result) && !is_late, ..mark }
+            let work_result = WorkResult::of(result.outcome(), result.change(), result.error.as_ref());
+            WorkResult { is_reached: has_succeeded(&result) && !is_late, ..work_result }
         };
         if let Some(of_adapter) = find(None) {
             for &at in step.clusters() {
@@ -75,11 +76,11 @@ impl States {
                 self.adapter_calls[at].push((ix, has_succeeded(&of_adapter) && !is_checked));
             }
         }
-        let marks = step.clusters().iter().map(mark);
+        let work_results = step.clusters().iter().map(work_result);
         if plan.rolls_back() {
-            self.revertible.insert(ix, marks.collect());
+            self.revertible.insert(ix, work_results.collect());
         } else {
-            step.clusters().iter().zip(marks).for_each(|(&at, mark)| self.add(at, mark));
+            step.clusters().iter().zip(work_results).for_each(|(&at, work_result)| self.add(at, work_result));
         }
     }
 
@@ -87,8 +88,8 @@ impl States {
     pub(super) fn not_reached(&mut self, plan: &Plan, ix: StepIx, at: ClusterIx) {
         let position = plan.steps[ix].clusters().binary_search(&at).ok();
         match self.revertible.get_mut(&ix).zip(position) {
-            Some((marks, position)) => marks[position].is_reached = false,
-            None => self.add(at, Mark::default()),
+            Some((work_results, position)) => work_results[position].is_reached = false,
+            None => self.add(at, WorkResult::default()),
         }
     }
 
@@ -102,26 +103,34 @@ impl States {
         is_of_rollout: bool,
     ) {
         let step = &plan.steps[ix];
-        for (&at, mark) in step.clusters().iter().zip(self.revertible.get_mut(&ix).into_iter().flatten()) {
+        for (&at, work_result) in step.clusters().iter().zip(self.revertible.get_mut(&ix).into_iter().flatten()) {
             let target = target(plan, step, at);
             let result = results.and_then(|results| results.get(&target));
             // What a hook did stays, and does not keep a cluster from counting as rolled back.
-            let is_of_hook = step.is_hook() && mark.effect == Effect::Changed;
+            let is_of_hook = step.is_hook() && work_result.effect == ClusterEffect::Changed;
             // Nor does a new object that is kept. A rollout would otherwise wait for ever for it to go.
             if is_of_rollout && result.is_some_and(|result| result.kept.is_some()) {
-                *mark = Mark { is_reached: false, effect: Effect::Reverted };
+                *work_result = WorkResult { is_reached: false, effect: ClusterEffect::Reverted };
             } else if result.is_some() || changed.binary_search(&target).is_ok() || is_of_hook {
-                *mark = mark.reverted(result);
+                *work_result = work_result.reverted(result);
             }
         }
     }
 
     /// Returns all marks of each cluster together, with these further ones.
-    pub(super) fn marks(&self, plan: &Plan, more: impl Iterator<Item = (ClusterIx, Mark)>) -> Clusters<Option<Mark>> {
+    pub(super) fn work_results(
+        &self,
+        plan: &Plan,
+        more: impl Iterator<Item = (ClusterIx, WorkResult)>,
+    ) -> Clusters<Option<WorkResult>> {
         let mut all =
             Self { revertible: HashMap::new(), settled: self.settled.clone(), adapter_calls: Clusters::new() };
-        let revertible = self.revertible.iter().flat_map(|(ix, marks)| plan.steps[*ix].clusters().iter().zip(marks));
-        revertible.map(|(at, mark)| (*at, *mark)).chain(more).for_each(|(at, mark)| all.add(at, mark));
+        let revertible =
+            self.revertible.iter().flat_map(|(ix, work_results)| plan.steps[*ix].clusters().iter().zip(work_results));
+        revertible
+            .map(|(at, work_result)| (*at, *work_result))
+            .chain(more)
+            .for_each(|(at, work_result)| all.add(at, work_result));
         all.settled
     }
 
@@ -129,26 +138,26 @@ impl States {
     /// version back to work.
     pub(super) fn decide(
         plan: &Plan,
-        marks: &Clusters<Option<Mark>>,
-        run: Run,
+        work_results: &Clusters<Option<WorkResult>>,
+        run: RunFacts,
         not_ready: &BTreeSet<ClusterIx>,
     ) -> (v1::DeploymentState, Vec<v1::ClusterState>) {
         if plan.dry_run || plan.tests() {
             return Default::default();
         }
-        let state = |(at, mark): (ClusterIx, &Option<Mark>)| v1::ClusterState {
+        let state = |(at, work_result): (ClusterIx, &Option<WorkResult>)| v1::ClusterState {
             cluster: plan.clusters[at].clone(),
-            state: state::of_cluster(*mark, run).into(),
+            state: state::of_cluster(*work_result, run).into(),
             not_ready_after_rollback: not_ready.contains(&at),
         };
-        let mut clusters: Vec<_> = marks.iter_enumerated().map(state).collect();
+        let mut clusters: Vec<_> = work_results.iter_enumerated().map(state).collect();
         if clusters.iter().map(Message::encoded_len).sum::<usize>() > MAX_STATES {
             let mut counts = HashMap::<i32, usize>::new();
-            clusters.iter().for_each(|it| *counts.entry(it.state).or_default() += 1);
+            clusters.iter().for_each(|cluster| *counts.entry(cluster.state).or_default() += 1);
             clusters.sort_by_key(|cluster| (!cluster.not_ready_after_rollback, counts[&cluster.state]));
             keep_within(&mut clusters, MAX_STATES);
         }
-        (state::of_run(&marks.raw, run), clusters)
+        (state::of_run(&work_results.raw, run), clusters)
     }
 }
 

@@ -28,7 +28,7 @@ const MAX_PATH: usize = 256 * 1024;
 const MAX_WARNINGS: usize = 99;
 
 /// Result of a step, kept for the summary.
-pub(super) struct Row {
+pub(super) struct StepSummary {
     pub(super) outcome: v1::Outcome,
     pub(super) because: String,
     /// Clusters where it was fulfilled, or the adapter's address.
@@ -47,7 +47,7 @@ pub(super) struct Row {
     at: Duration,
 }
 
-impl Row {
+impl StepSummary {
     pub(super) fn new(plan: &Plan, step: &Step, result: &v1::StepResult, because: String, at: Duration) -> Self {
         let standings = result.targets.iter().map(v1::TargetResult::standing);
         Self {
@@ -66,7 +66,7 @@ impl Row {
 
 /// Returns the summary in as many messages as needed. `of_run` has the fields that do not come from the steps. They go into the
 /// last message, which has `complete` set.
-pub(super) fn summary(plan: &Plan, ended: &Steps<Row>, of_run: v1::RunSummary) -> Vec<v1::RunSummary> {
+pub(super) fn summary(plan: &Plan, ended: &Steps<StepSummary>, of_run: v1::RunSummary) -> Vec<v1::RunSummary> {
     let mut messages = Vec::new();
     let mut rows = Vec::new();
     let mut size = 0;
@@ -98,7 +98,7 @@ pub(super) fn summary(plan: &Plan, ended: &Steps<Row>, of_run: v1::RunSummary) -
         rows,
         warnings: listed(&of_run.warnings, MAX_WARNINGS),
         counts: counted(ended.iter().map(|row| outcome_name(row.outcome))),
-        standings: counted(ended.iter().flat_map(|row| &row.standings).map(|it| standing_name(*it))),
+        standings: counted(ended.iter().flat_map(|row| &row.standings).map(|standing| standing_name(*standing))),
         critical_path: critical_path(plan, ended),
         not_ready: ended.iter().filter(|row| is_not_ready(row.readiness)).count() as u32,
         complete: true,
@@ -160,7 +160,7 @@ fn readiness(result: &v1::StepResult) -> v1::Readiness {
 
 /// Returns the chain of steps that took longest: starts at the step that ended last, and follows from each step the one that it
 /// waited for last.
-fn critical_path(plan: &Plan, ended: &Steps<Row>) -> Vec<String> {
+fn critical_path(plan: &Plan, ended: &Steps<StepSummary>) -> Vec<String> {
     let latest = |steps: &mut dyn Iterator<Item = StepIx>| steps.max_by_key(|ix| (ended[*ix].at, *ix));
     let mut chain = Vec::new();
     let mut next = latest(&mut plan.steps.keys());

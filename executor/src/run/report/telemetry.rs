@@ -15,7 +15,7 @@ use tracing::{Span, field::Empty};
 
 use super::{is_not_ready, outcome_name};
 use crate::{
-    actions::{Fate, LeftOver},
+    actions::{LeftOver, LeftOverResult},
     plan::{self, Plan, Step, target::StepIx},
     policy::responses::failure::{Failure, Reason},
     telemetry::{
@@ -158,7 +158,7 @@ impl Spans {
             self.plan
                 .steps
                 .iter()
-                .flat_map(|it| keys(&it.component))
+                .flat_map(|step| keys(&step.component))
                 .for_each(|key| *names.entry(key).or_default() += 1);
             names
         });
@@ -247,7 +247,7 @@ impl Spans {
 
     /// Records a left-over that should have been deleted and was not. Only an attempt that has failed gets a span.
     pub(super) fn left_over(&mut self, LeftOver { cluster, object, fate, .. }: &LeftOver) {
-        let Fate::Failed(outcome, failure) = fate else { return };
+        let LeftOverResult::Failed(outcome, failure) = fate else { return };
         let problem = Problem::on_cluster(&self.plan.clusters[*cluster], failure);
         let name = format!("prune {} ({})", object.name, object.kind);
         if *outcome != v1::Outcome::Cancelled {
@@ -260,7 +260,8 @@ impl Spans {
     pub(super) fn run_ended(&self, verdict: v1::Verdict, stop: Option<(v1::CancelledBy, &str)>) {
         let span = Span::current();
         span.record(attributes::BECAUSE, stop.map(|(_, reason)| reason));
-        let first = self.first.as_ref().filter(|(it, _)| stop.is_none() || it.reason != Reason::Cancelled.as_str());
+        let first =
+            self.first.as_ref().filter(|(problem, _)| stop.is_none() || problem.reason != Reason::Cancelled.as_str());
         let (reason, text) = match (first, stop) {
             _ if verdict == v1::Verdict::Succeeded => return,
             (Some((problem, text)), _) => (problem.reason.as_str(), text.as_str()),

@@ -7,13 +7,13 @@ use tracing::Span;
 
 use super::{cause, duration, failure, kept_object, object, target_result};
 use crate::{
-    actions::{Checked, Done, Observed, Ready, status::ObjectStatus},
+    actions::{ClusterCheckResult, Observed, Ready, UnitSuccess, status::ObjectStatus},
     plan::{
         Plan,
         target::{StepIx, Target},
     },
     policy::{
-        deletion::Kept,
+        deletion::KeepDecision,
         diff::{changes::FieldDiff, owners::FieldOwner},
         responses::failure::Failure,
         resume::Results,
@@ -28,12 +28,12 @@ pub(crate) struct UnitEnd {
     pub(crate) elapsed: Duration,
     pub(crate) warnings: Vec<String>,
     /// Objects found on each cluster after the last attempt.
-    pub(crate) checked: Vec<Checked>,
+    pub(crate) checked: Vec<ClusterCheckResult>,
     /// Result of the last attempt.
-    pub(crate) last: Option<Result<Done, Failure>>,
+    pub(crate) last: Option<Result<UnitSuccess, Failure>>,
     /// Observed state, in a dry run or a comparison.
     pub(crate) observed: Option<Box<Observed>>,
-    pub(crate) kept: Option<Box<Kept>>,
+    pub(crate) kept: Option<Box<KeepDecision>>,
     /// What an attempt has changed before it failed.
     pub(crate) changed: Option<v1::Change>,
     pub(crate) hook: Option<Box<v1::HookResult>>,
@@ -74,7 +74,7 @@ impl UnitEnd {
 }
 
 /// Returns the result for a cluster that was read after an adapter had done the work.
-fn of_checked(plan: &Plan, step: StepIx, seen: Checked) -> v1::TargetResult {
+fn of_checked(plan: &Plan, step: StepIx, seen: ClusterCheckResult) -> v1::TargetResult {
     let mut result = v1::TargetResult {
         change: seen.change.unwrap_or_default().into(),
         error: seen.failure.as_ref().map(failure),
@@ -87,7 +87,7 @@ fn of_checked(plan: &Plan, step: StepIx, seen: Checked) -> v1::TargetResult {
     result
 }
 
-fn set_done(result: &mut v1::TargetResult, done: Done) {
+fn set_done(result: &mut v1::TargetResult, done: UnitSuccess) {
     result.change = done.change.into();
     result.object = done.object.map(object).or(result.object.take());
     result.diff_left_out = done.diff_left_out;

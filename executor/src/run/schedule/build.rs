@@ -2,9 +2,9 @@
 
 use std::{collections::BinaryHeap, time::Duration};
 
-use super::{Edge, Lane, Schedule, Step, Unit, UnitState, find, phases::Phases};
+use super::{Edge, Lane, Schedule, ScheduledStep, ScheduledUnit, UnitState, find, phases::Phases};
 use crate::plan::{
-    Mode, Node,
+    Node, RunMode,
     outcome::UnitOutcome,
     target::{StepIx, Steps, Target, Targets},
 };
@@ -12,12 +12,12 @@ use crate::plan::{
 impl Schedule {
     /// Creates a schedule of `nodes`, which come in an order that respects their edges. `lanes` holds for each target
     /// the bound of writes in flight, and the time a unit may take from its first start to its end.
-    pub(crate) fn new(mode: Mode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
+    pub(crate) fn new(mode: RunMode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
         let mut schedule = Self::without_edges(mode, nodes, lanes);
         for (later, node) in numbered(nodes) {
             let needed = || node.depends_on.iter().chain(&node.uses).copied();
             let step = &mut schedule.steps[later];
-            if mode == Mode::Execute {
+            if mode == RunMode::Execute {
                 step.waits = needed().count() as u32;
                 node.depends_on.iter().for_each(|&earlier| schedule.steps[earlier].dependents.push(later));
                 node.uses.iter().for_each(|&earlier| schedule.steps[earlier].users.push(later));
@@ -40,7 +40,7 @@ impl Schedule {
     /// Creates a schedule that goes through the same nodes in the inverse order: what depends on a step, or uses it, comes before it.
     /// No cluster waits for another, and nothing is prepared.
     pub(crate) fn inverse(nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
-        let mut schedule = Self::without_edges(Mode::Execute, nodes, lanes);
+        let mut schedule = Self::without_edges(RunMode::Execute, nodes, lanes);
         schedule.steps.iter_mut().for_each(|step| step.is_prepared = false);
         let mut edges = Vec::new();
         for (earlier, node) in numbered(nodes) {
@@ -55,15 +55,15 @@ impl Schedule {
         schedule.ranked(edges.into_iter())
     }
 
-    fn without_edges(mode: Mode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
+    fn without_edges(mode: RunMode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
         let mut units = Vec::with_capacity(nodes.iter().map(|node| node.targets.len()).sum());
-        let mut steps: Steps<Step> = Steps::with_capacity(nodes.len());
+        let mut steps: Steps<ScheduledStep> = Steps::with_capacity(nodes.len());
         for (step, node) in numbered(nodes) {
             let first = units.len() as u32;
             // In order, so that a unit is found by its target.
             let mut targets = node.targets.clone();
             targets.sort_unstable();
-            units.extend(targets.into_iter().map(|target| Unit {
+            units.extend(targets.into_iter().map(|target| ScheduledUnit {
                 step,
                 target,
                 state: UnitState::Blocked,
@@ -80,7 +80,7 @@ impl Schedule {
                 followers: Vec::new(),
             }));
             let count = units.len() as u32 - first;
-            steps.push(Step {
+            steps.push(ScheduledStep {
                 units: first..first + count,
                 open: count,
                 unwritten: count,

@@ -26,19 +26,23 @@ fn layered() -> Vec<Node> {
 #[inline(never)]
 fn counted_schedule(nodes: &[Node]) -> usize {
     let now = Instant::now();
-    let mut schedule = Schedule::new(Mode::Execute, nodes, &both((32, Duration::from_secs(60))));
+    let mut schedule = Schedule::new(RunMode::Execute, nodes, &both((32, Duration::from_secs(60))));
     let mut started = std::collections::VecDeque::new();
     let mut succeeded = 0;
-    let mut next = Some(Event::Begin);
+    let mut next = Some(ScheduleEvent::Begin);
     while let Some(event) = next.take() {
         for command in schedule.handle(event, now) {
             match command {
                 Command::Start { step, target, .. } => started.push_back((step, target)),
-                Command::Settle { ending: Ending::Succeeded, .. } => succeeded += 1,
+                Command::Settle { ending: StepOutcome::Succeeded, .. } => succeeded += 1,
                 _ => {}
             }
         }
-        next = started.pop_front().map(|(step, target)| Event::Ended { step, target, end: End::Succeeded });
+        next = started.pop_front().map(|(step, target)| ScheduleEvent::Ended {
+            step,
+            target,
+            end: AttemptOutcome::Succeeded,
+        });
     }
     succeeded
 }

@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use crate::plan::removal::Phase;
+use crate::plan::removal::DeletionPhase;
 
 /// The phases of a lane that are not over. The first of them has begun.
 #[derive(Debug, Default)]
-pub(super) struct Phases(BTreeMap<Phase, Members>);
+pub(super) struct Phases(BTreeMap<DeletionPhase, PhaseUnits>);
 
 #[derive(Debug, Default)]
-struct Members {
+struct PhaseUnits {
     units: Vec<u32>,
     /// Number of units that have not ended.
     open: usize,
 }
 
 impl Phases {
-    pub(super) fn add(&mut self, phase: Phase, unit: u32) {
+    pub(super) fn add(&mut self, phase: DeletionPhase, unit: u32) {
         let members = self.0.entry(phase).or_default();
         members.units.push(unit);
         members.open += 1;
@@ -29,7 +29,7 @@ impl Phases {
 
     /// Records that a unit has ended, and returns the units whose phase begins now. A unit that is withheld or cancelled may end
     /// before its phase has begun.
-    pub(super) fn ended(&mut self, phase: Phase) -> Vec<u32> {
+    pub(super) fn ended(&mut self, phase: DeletionPhase) -> Vec<u32> {
         let Some(members) = self.0.get_mut(&phase) else { return Vec::new() };
         members.open -= 1;
         if members.open > 0 {

@@ -32,11 +32,11 @@ fn both<T: Clone>(value: T) -> Targets<T> {
 }
 
 fn schedule(nodes: &[Node], limit: usize) -> Schedule {
-    Schedule::new(Mode::Execute, nodes, &both((limit, TIMEOUT)))
+    Schedule::new(RunMode::Execute, nodes, &both((limit, TIMEOUT)))
 }
 
-fn rehearsal(nodes: &[Node], limit: usize) -> Schedule {
-    Schedule::new(Mode::DryRun, nodes, &both((limit, TIMEOUT)))
+fn dry_run(nodes: &[Node], limit: usize) -> Schedule {
+    Schedule::new(RunMode::DryRun, nodes, &both((limit, TIMEOUT)))
 }
 
 /// Returns the number of a cluster.
@@ -67,11 +67,11 @@ fn preparing(commands: &[Command]) -> Vec<(u32, u16)> {
         .collect()
 }
 
-fn prepared(step: u32, target: Target) -> Event {
-    Event::Prepared { step: StepIx(step), target }
+fn prepared(step: u32, target: Target) -> ScheduleEvent {
+    ScheduleEvent::Prepared { step: StepIx(step), target }
 }
 
-fn settled(commands: &[Command]) -> Vec<(u32, Ending)> {
+fn settled(commands: &[Command]) -> Vec<(u32, StepOutcome)> {
     commands
         .iter()
         .filter_map(|command| match command {
@@ -81,27 +81,27 @@ fn settled(commands: &[Command]) -> Vec<(u32, Ending)> {
         .collect()
 }
 
-fn end(step: u32, target: Target, end: End) -> Event {
-    Event::Ended { step: StepIx(step), target, end }
+fn end(step: u32, target: Target, end: AttemptOutcome) -> ScheduleEvent {
+    ScheduleEvent::Ended { step: StepIx(step), target, end }
 }
 
-fn again(after: Option<Duration>, lost: bool) -> End {
-    End::Again { after, patience: Patience { budget: Duration::from_secs(30), tries: 3 }, lost }
+fn again(after: Option<Duration>, lost: bool) -> AttemptOutcome {
+    AttemptOutcome::Again { after, retry_policy: RetryPolicy { budget: Duration::from_secs(30), tries: 3 }, lost }
 }
 
 #[test]
 fn empty_plan_finishes_at_once() {
     let mut schedule = schedule(&[], 1);
-    assert_eq!(schedule.handle(Event::Begin, Instant::now()), [Command::Finish]);
+    assert_eq!(schedule.handle(ScheduleEvent::Begin, Instant::now()), [Command::Finish]);
 }
 
 #[test]
 fn dependent_starts_when_its_dependency_succeeded_on_every_cluster() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[0], &[])], 8);
-    assert_eq!(started(&schedule.handle(Event::Begin, now)), [(0, 0), (0, 1)]);
-    assert_eq!(started(&schedule.handle(end(0, EAST, End::Succeeded), now)), []);
-    assert_eq!(started(&schedule.handle(end(0, WEST, End::Succeeded), now)), [(1, 0), (1, 1)]);
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(0, 0), (0, 1)]);
+    assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now)), []);
+    assert_eq!(started(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)), [(1, 0), (1, 1)]);
 }
 
 #[test]
@@ -109,13 +109,13 @@ fn target_is_busy_while_something_is_in_flight_and_full_at_its_limit() {
     let now = Instant::now();
     let alone = || node(&[EAST], &[], &[]);
     let mut schedule = schedule(&[alone(), alone(), alone()], 2);
-    let _ = schedule.handle(Event::Begin, now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     let state =
         |schedule: &Schedule, target| (schedule.limit(target), schedule.is_busy(target), schedule.is_full(target));
     assert_eq!((state(&schedule, EAST), state(&schedule, WEST)), ((2, true, true), (2, false, false)));
-    assert_eq!(started(&schedule.handle(Event::Limit { target: EAST, limit: 4 }, now)), [(2, 0)]);
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Limit { target: EAST, limit: 4 }, now)), [(2, 0)]);
     assert_eq!(state(&schedule, EAST), (4, true, false));
-    (0..3).for_each(|step| drop(schedule.handle(end(step, EAST, End::Succeeded), now)));
+    (0..3).for_each(|step| drop(schedule.handle(end(step, EAST, AttemptOutcome::Succeeded), now)));
     assert_eq!(state(&schedule, EAST), (4, false, false));
 }
 
@@ -123,12 +123,18 @@ fn target_is_busy_while_something_is_in_flight_and_full_at_its_limit() {
 fn later_steps_see_how_an_earlier_one_stands_on_their_own_cluster() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[], &[0])], 8);
-    let _ = schedule.handle(Event::Begin, now);
-    let _ = schedule.handle(end(0, WEST, End::Failed), now);
-    let standing = |schedule: &Schedule, target| schedule.standing(StepIx(0), target);
-    assert_eq!((standing(&schedule, EAST), standing(&schedule, WEST)), (Standing::Sound, Standing::Failed));
-    let _ = schedule.handle(end(0, EAST, End::Indeterminate), now);
-    assert_eq!((standing(&schedule, EAST), standing(&schedule, WEST)), (Standing::Missing, Standing::Failed));
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    let _ = schedule.handle(end(0, WEST, AttemptOutcome::Failed), now);
+    let predecessor_state = |schedule: &Schedule, target| schedule.predecessor_state(StepIx(0), target);
+    assert_eq!(
+        (predecessor_state(&schedule, EAST), predecessor_state(&schedule, WEST)),
+        (PredecessorState::Sound, PredecessorState::Failed)
+    );
+    let _ = schedule.handle(end(0, EAST, AttemptOutcome::Indeterminate), now);
+    assert_eq!(
+        (predecessor_state(&schedule, EAST), predecessor_state(&schedule, WEST)),
+        (PredecessorState::Missing, PredecessorState::Failed)
+    );
 }
 
 /// An attempt gets half of the remaining time, so that another one can follow, or all of it if half is too short for an attempt.
@@ -137,15 +143,15 @@ fn attempt_leaves_time_for_another_one_unless_there_is_too_little() {
     let now = Instant::now();
     let deadlines = |commands: &[Command]| {
         commands.iter().find_map(|command| match command {
-            Command::Start { answer_deadline, deadline, .. } => Some((*answer_deadline - now, *deadline - now)),
+            Command::Start { response_deadline, deadline, .. } => Some((*response_deadline - now, *deadline - now)),
             _ => None,
         })
     };
     let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
-    assert_eq!(deadlines(&schedule.handle(Event::Begin, now)), Some((TIMEOUT / 2, TIMEOUT)));
+    assert_eq!(deadlines(&schedule.handle(ScheduleEvent::Begin, now)), Some((TIMEOUT / 2, TIMEOUT)));
     let _ = schedule.handle(end(0, EAST, again(Some(Duration::ZERO), false)), now);
     let late = now + TIMEOUT * 13 / 16;
-    let woken = schedule.handle(Event::Woken { step: StepIx(0), target: EAST }, late);
+    let woken = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, late);
     assert_eq!(deadlines(&woken), Some((TIMEOUT, TIMEOUT)));
 }
 
@@ -153,16 +159,16 @@ fn attempt_leaves_time_for_another_one_unless_there_is_too_little() {
 fn undeclared_order_holds_cluster_by_cluster() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[], &[0])], 8);
-    let _ = schedule.handle(Event::Begin, now);
-    assert_eq!(started(&schedule.handle(end(0, EAST, End::Succeeded), now)), [(1, 0)]);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now)), [(1, 0)]);
 }
 
 #[test]
 fn undeclared_order_never_withholds() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[]), node(&[EAST], &[], &[0])], 8);
-    let _ = schedule.handle(Event::Begin, now);
-    assert_eq!(started(&schedule.handle(end(0, EAST, End::Failed), now)), [(1, 0)]);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Failed), now)), [(1, 0)]);
 }
 
 /// Case 252: a unit that is retried does not run out of time behind more urgent ones.
@@ -173,14 +179,14 @@ fn who_was_throttled_is_tried_before_what_is_new() {
     let alone = || node(&[EAST], &[], &[]);
     let nodes = [alone(), alone(), alone(), alone(), node(&[EAST], &[1], &[]), node(&[EAST], &[4], &[])];
     let mut schedule = schedule(&nodes, 8);
-    let _ = schedule.handle(Event::Begin, now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     let _ = schedule.handle(end(0, EAST, again(Some(Duration::ZERO), false)), now);
-    let _ = schedule.handle(Event::Limit { target: EAST, limit: 1 }, now);
-    let _ = schedule.handle(Event::Woken { step: StepIx(0), target: EAST }, now);
-    assert_eq!(started(&schedule.handle(end(1, EAST, End::Succeeded), now)), []);
-    assert_eq!(started(&schedule.handle(end(2, EAST, End::Succeeded), now)), []);
+    let _ = schedule.handle(ScheduleEvent::Limit { target: EAST, limit: 1 }, now);
+    let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, now);
+    assert_eq!(started(&schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now)), []);
+    assert_eq!(started(&schedule.handle(end(2, EAST, AttemptOutcome::Succeeded), now)), []);
     assert!(schedule.is_busy(EAST));
-    assert_eq!(started(&schedule.handle(end(3, EAST, End::Succeeded), now)), [(0, 0)]);
+    assert_eq!(started(&schedule.handle(end(3, EAST, AttemptOutcome::Succeeded), now)), [(0, 0)]);
 }
 
 #[test]
@@ -195,18 +201,18 @@ fn diamond_with_one_failure_withholds_at_once_and_names_the_root() {
         node(&[EAST], &[3], &[]),
     ];
     let mut schedule = schedule(&nodes, 8);
-    let _ = schedule.handle(Event::Begin, now);
-    assert_eq!(started(&schedule.handle(end(0, EAST, End::Succeeded), now)), [(1, 0), (2, 0)]);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now)), [(1, 0), (2, 0)]);
     assert_eq!(
-        settled(&schedule.handle(end(2, EAST, End::Failed), now)),
+        settled(&schedule.handle(end(2, EAST, AttemptOutcome::Failed), now)),
         [
-            (2, Ending::Failed),
-            (3, Ending::Withheld(Hold { by: StepIx(2), root: StepIx(2) })),
-            (4, Ending::Withheld(Hold { by: StepIx(3), root: StepIx(2) })),
+            (2, StepOutcome::Failed),
+            (3, StepOutcome::Withheld(Hold { by: StepIx(2), root: StepIx(2) })),
+            (4, StepOutcome::Withheld(Hold { by: StepIx(3), root: StepIx(2) })),
         ]
     );
-    let last = schedule.handle(end(1, EAST, End::Succeeded), now);
-    assert_eq!(settled(&last), [(1, Ending::Succeeded)]);
+    let last = schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now);
+    assert_eq!(settled(&last), [(1, StepOutcome::Succeeded)]);
     assert_eq!(last.last(), Some(&Command::Finish));
 }
 
@@ -214,25 +220,25 @@ fn diamond_with_one_failure_withholds_at_once_and_names_the_root() {
 fn failure_on_one_cluster_withholds_on_every_cluster_and_the_step_goes_on_elsewhere() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[0], &[])], 8);
-    let _ = schedule.handle(Event::Begin, now);
-    let withheld = Ending::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
-    assert_eq!(settled(&schedule.handle(end(0, EAST, End::Failed), now)), [(1, withheld)]);
-    assert_eq!(settled(&schedule.handle(end(0, WEST, End::Succeeded), now)), [(0, Ending::Failed)]);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    let withheld = StepOutcome::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
+    assert_eq!(settled(&schedule.handle(end(0, EAST, AttemptOutcome::Failed), now)), [(1, withheld)]);
+    assert_eq!(settled(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)), [(0, StepOutcome::Failed)]);
 }
 
 /// D20: steps after a failing one are tried too, and are settled
 /// once everything is known that would have held them back.
 #[test]
-fn rehearsal_tries_everything_and_says_what_would_be_withheld() {
+fn dry_run_tries_everything_and_says_what_would_be_withheld() {
     // a on both clusters; b -> a on one of them; c -> b.
     let now = Instant::now();
     let nodes = [node(&[EAST, WEST], &[], &[]), node(&[EAST], &[0], &[]), node(&[EAST], &[1], &[])];
-    let mut schedule = rehearsal(&nodes, 8);
-    assert_eq!(started(&schedule.handle(Event::Begin, now)), [(0, 0), (0, 1)]);
-    assert_eq!(started(&schedule.handle(end(0, EAST, End::Succeeded), now)), [(1, 0)]);
-    let commands = schedule.handle(end(1, EAST, End::Succeeded), now);
+    let mut schedule = dry_run(&nodes, 8);
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(0, 0), (0, 1)]);
+    assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now)), [(1, 0)]);
+    let commands = schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now);
     assert_eq!((started(&commands), settled(&commands)), (vec![(2, 0)], vec![]));
-    assert_eq!(settled(&schedule.handle(end(2, EAST, End::Succeeded), now)), []);
+    assert_eq!(settled(&schedule.handle(end(2, EAST, AttemptOutcome::Succeeded), now)), []);
     let held = |commands: &[Command]| -> Vec<_> {
         let settled = commands.iter().filter_map(|command| match command {
             Command::Settle { step, would_be_withheld, .. } => Some((step.0, *would_be_withheld)),
@@ -240,7 +246,7 @@ fn rehearsal_tries_everything_and_says_what_would_be_withheld() {
         });
         settled.collect()
     };
-    let last = schedule.handle(end(0, WEST, End::Failed), now);
+    let last = schedule.handle(end(0, WEST, AttemptOutcome::Failed), now);
     let hold = |by, root| Some(Hold { by: StepIx(by), root: StepIx(root) });
     assert_eq!(held(&last), [(0, None), (1, hold(0, 0)), (2, hold(1, 0))]);
     assert_eq!(last.last(), Some(&Command::Finish));
@@ -252,12 +258,12 @@ fn what_is_not_ready_holds_back_its_dependents_and_counts_as_applied() {
     let now = Instant::now();
     let nodes = [node(&[EAST, WEST], &[], &[]), node(&[EAST], &[0], &[]), node(&[EAST], &[], &[0])];
     let mut schedule = schedule(&nodes, 8);
-    let _ = schedule.handle(Event::Begin, now);
-    let commands = schedule.handle(end(0, EAST, End::NotReady), now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    let commands = schedule.handle(end(0, EAST, AttemptOutcome::NotReady), now);
     let hold = Hold { by: StepIx(0), root: StepIx(0) };
-    assert_eq!((settled(&commands), started(&commands)), (vec![(1, Ending::Withheld(hold))], vec![(2, 0)]));
-    assert_eq!(schedule.standing(StepIx(0), EAST), Standing::Sound);
-    assert_eq!(settled(&schedule.handle(end(0, WEST, End::Succeeded), now)), [(0, Ending::NotReady)]);
+    assert_eq!((settled(&commands), started(&commands)), (vec![(1, StepOutcome::Withheld(hold))], vec![(2, 0)]));
+    assert_eq!(schedule.predecessor_state(StepIx(0), EAST), PredecessorState::Sound);
+    assert_eq!(settled(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)), [(0, StepOutcome::NotReady)]);
     assert_eq!(schedule.failed(), Some(StepIx(0)));
 }
 
@@ -273,15 +279,15 @@ fn run_that_stops_on_failure_starts_nothing_more_and_records_what_is_in_flight()
         prepared_node(&[EAST], &[], &[0]),
     ];
     let mut schedule = schedule(&nodes, 1).stopping_on_failure(true);
-    assert_eq!(started(&schedule.handle(Event::Begin, now)), [(0, 0), (0, 1)]);
-    assert_eq!(started(&schedule.handle(end(0, WEST, End::Succeeded), now)), [(2, 1)]);
-    let commands = schedule.handle(end(0, EAST, End::Failed), now);
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(0, 0), (0, 1)]);
+    assert_eq!(started(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)), [(2, 1)]);
+    let commands = schedule.handle(end(0, EAST, AttemptOutcome::Failed), now);
     assert!(commands.contains(&Command::Stop { failed: StepIx(0) }));
     assert_eq!((started(&commands), preparing(&commands)), (vec![], vec![]));
-    let withheld = Ending::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
-    assert_eq!(settled(&commands), [(0, Ending::Failed), (1, withheld), (3, Ending::Cancelled)]);
-    let last = schedule.handle(end(2, WEST, End::Succeeded), now);
-    assert_eq!(settled(&last), [(2, Ending::Cancelled)]);
+    let withheld = StepOutcome::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
+    assert_eq!(settled(&commands), [(0, StepOutcome::Failed), (1, withheld), (3, StepOutcome::Cancelled)]);
+    let last = schedule.handle(end(2, WEST, AttemptOutcome::Succeeded), now);
+    assert_eq!(settled(&last), [(2, StepOutcome::Cancelled)]);
     assert_eq!(last.last(), Some(&Command::Finish));
 }
 
@@ -293,16 +299,16 @@ fn inverse_schedule_begins_with_the_dependents() {
     let nodes = [node(&[EAST], &[], &[]), node(&[EAST], &[0], &[]), node(&[EAST], &[1], &[]), node(&[EAST], &[], &[0])];
     let inverse = || Schedule::inverse(&nodes, &both((8, TIMEOUT)));
     let mut schedule = inverse();
-    assert_eq!(started(&schedule.handle(Event::Begin, now)), [(2, 0), (3, 0)]);
-    assert_eq!(started(&schedule.handle(end(2, EAST, End::Succeeded), now)), [(1, 0)]);
-    assert_eq!(started(&schedule.handle(end(1, EAST, End::Succeeded), now)), []);
-    assert_eq!(started(&schedule.handle(end(3, EAST, End::Failed), now)), [(0, 0)]);
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(2, 0), (3, 0)]);
+    assert_eq!(started(&schedule.handle(end(2, EAST, AttemptOutcome::Succeeded), now)), [(1, 0)]);
+    assert_eq!(started(&schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now)), []);
+    assert_eq!(started(&schedule.handle(end(3, EAST, AttemptOutcome::Failed), now)), [(0, 0)]);
 
     let mut schedule = inverse();
-    let _ = schedule.handle(Event::Begin, now);
-    let commands = schedule.handle(end(2, EAST, End::Failed), now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    let commands = schedule.handle(end(2, EAST, AttemptOutcome::Failed), now);
     assert!(commands.contains(&Command::Keep { step: StepIx(1), target: EAST, by: StepIx(2) }), "{commands:?}");
-    let commands = schedule.handle(end(3, EAST, End::Succeeded), now);
+    let commands = schedule.handle(end(3, EAST, AttemptOutcome::Succeeded), now);
     assert!(commands.contains(&Command::Keep { step: StepIx(0), target: EAST, by: StepIx(1) }), "{commands:?}");
     assert_eq!((started(&commands), commands.last()), (vec![], Some(&Command::Finish)));
 }
@@ -312,15 +318,15 @@ fn longest_chain_goes_first() {
     let now = Instant::now();
     let nodes = [node(&[EAST], &[], &[]), node(&[EAST], &[], &[]), node(&[EAST], &[1], &[])];
     let mut schedule = schedule(&nodes, 1);
-    assert_eq!(started(&schedule.handle(Event::Begin, now)), [(1, 0)]);
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(1, 0)]);
 }
 
 #[test]
 fn what_only_waits_gives_its_place_to_the_next() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[]), node(&[EAST], &[], &[])], 1);
-    assert_eq!(started(&schedule.handle(Event::Begin, now)), [(0, 0)]);
-    let written = Event::Written { step: StepIx(0), target: EAST };
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(0, 0)]);
+    let written = ScheduleEvent::Written { step: StepIx(0), target: EAST };
     assert_eq!(started(&schedule.handle(written, now)), [(1, 0)]);
 }
 
@@ -328,35 +334,35 @@ fn what_only_waits_gives_its_place_to_the_next() {
 fn retry_ends_with_the_tries_or_the_budget() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
-    let _ = schedule.handle(Event::Begin, now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     for _ in 0..2 {
         let commands = schedule.handle(end(0, EAST, again(None, false)), now);
         assert!(matches!(commands[..], [Command::Pause { .. }]));
-        let _ = schedule.handle(Event::Woken { step: StepIx(0), target: EAST }, now);
+        let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, now);
     }
-    assert_eq!(settled(&schedule.handle(end(0, EAST, again(None, false)), now)), [(0, Ending::Failed)]);
+    assert_eq!(settled(&schedule.handle(end(0, EAST, again(None, false)), now)), [(0, StepOutcome::Failed)]);
 
     let mut schedule = super::tests::schedule(&[node(&[EAST], &[], &[])], 1);
-    let _ = schedule.handle(Event::Begin, now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     let hour = Some(Duration::from_secs(3600));
-    assert_eq!(settled(&schedule.handle(end(0, EAST, again(hour, false)), now)), [(0, Ending::Failed)]);
+    assert_eq!(settled(&schedule.handle(end(0, EAST, again(hour, false)), now)), [(0, StepOutcome::Failed)]);
 }
 
 #[test]
-fn last_try_comes_when_patience_ends() {
+fn last_try_comes_when_the_retry_budget_ends() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
-    let _ = schedule.handle(Event::Begin, now);
-    let patience = Patience { budget: Duration::from_secs(4), tries: 100 };
-    let unknown = || End::Again { after: None, patience, lost: false };
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    let retry_policy = RetryPolicy { budget: Duration::from_secs(4), tries: 100 };
+    let unknown = || AttemptOutcome::Again { after: None, retry_policy, lost: false };
     let mut at = now;
     loop {
         let commands = schedule.handle(end(0, EAST, unknown()), at);
         let [Command::Pause { until, .. }] = commands[..] else { break };
         at = until;
-        let _ = schedule.handle(Event::Woken { step: StepIx(0), target: EAST }, at);
+        let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, at);
     }
-    assert_eq!(at - now, patience.budget);
+    assert_eq!(at - now, retry_policy.budget);
 }
 
 #[test]
@@ -364,14 +370,14 @@ fn unit_whose_time_went_by_while_it_waited_for_its_place_is_not_started_again() 
     let now = Instant::now();
     let nodes = [node(&[EAST], &[], &[]), node(&[EAST], &[], &[]), node(&[EAST], &[], &[0])];
     let mut schedule = schedule(&nodes, 1);
-    let _ = schedule.handle(Event::Begin, now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     let soon = now + Duration::from_secs(1);
     let commands = schedule.handle(end(0, EAST, again(Some(Duration::from_secs(1)), false)), soon);
     assert_eq!(started(&commands), [(1, 0)]);
     // The other unit uses up the time of the first.
-    let _ = schedule.handle(Event::Woken { step: StepIx(0), target: EAST }, now + Duration::from_secs(2));
-    let commands = schedule.handle(end(1, EAST, End::Succeeded), now + TIMEOUT);
-    assert_eq!(settled(&commands), [(1, Ending::Succeeded), (0, Ending::Failed)]);
+    let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, now + Duration::from_secs(2));
+    let commands = schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now + TIMEOUT);
+    assert_eq!(settled(&commands), [(1, StepOutcome::Succeeded), (0, StepOutcome::Failed)]);
     assert_eq!(started(&commands), [(2, 0)]);
 }
 
@@ -380,28 +386,31 @@ fn unit_whose_time_went_by_while_it_waited_for_its_place_is_not_started_again() 
 fn last_attempt_has_the_least_time_that_one_needs() {
     let now = Instant::now();
     let least = TIMEOUT / 8;
-    let patience = Patience { budget: 2 * TIMEOUT, tries: 100 };
-    let retry = |after| End::Again { after, patience, lost: false };
+    let retry_policy = RetryPolicy { budget: 2 * TIMEOUT, tries: 100 };
+    let retry = |after| AttemptOutcome::Again { after, retry_policy, lost: false };
     let in_time = Some(TIMEOUT - least);
     for (after, may) in [(in_time, true), (in_time.map(|after| after + Duration::from_millis(1)), false)] {
         let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
-        let _ = schedule.handle(Event::Begin, now);
+        let _ = schedule.handle(ScheduleEvent::Begin, now);
         let commands = schedule.handle(end(0, EAST, retry(after)), now);
         assert_eq!(matches!(commands[..], [Command::Pause { .. }]), may, "{commands:?}");
         if may {
             let last = now + TIMEOUT - least;
-            assert_eq!(started(&schedule.handle(Event::Woken { step: StepIx(0), target: EAST }, last)), [(0, 0)]);
-            assert_eq!(settled(&schedule.handle(end(0, EAST, retry(None)), last)), [(0, Ending::Failed)]);
+            assert_eq!(
+                started(&schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, last)),
+                [(0, 0)]
+            );
+            assert_eq!(settled(&schedule.handle(end(0, EAST, retry(None)), last)), [(0, StepOutcome::Failed)]);
         }
     }
     // With twice that time left, another attempt may follow.
     let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
-    let _ = schedule.handle(Event::Begin, now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     let _ = schedule.handle(end(0, EAST, retry(Some(Duration::ZERO))), now);
     let late = now + TIMEOUT - 2 * least;
-    let woken = schedule.handle(Event::Woken { step: StepIx(0), target: EAST }, late);
+    let woken = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, late);
     assert!(
-        matches!(woken[..], [Command::Start { answer_deadline, .. }] if answer_deadline == late + least),
+        matches!(woken[..], [Command::Start { response_deadline, .. }] if response_deadline == late + least),
         "{woken:?}"
     );
 }
@@ -410,10 +419,10 @@ fn last_attempt_has_the_least_time_that_one_needs() {
 fn unit_that_was_tried_and_waits_for_its_place_has_failed_when_the_run_is_cancelled() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[]), node(&[EAST], &[], &[])], 1);
-    let _ = schedule.handle(Event::Begin, now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     assert_eq!(started(&schedule.handle(end(0, EAST, again(Some(Duration::ZERO), false)), now)), [(1, 0)]);
-    let _ = schedule.handle(Event::Woken { step: StepIx(0), target: EAST }, now);
-    assert_eq!(settled(&schedule.handle(Event::Cancel, now)), [(0, Ending::Failed)]);
+    let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, now);
+    assert_eq!(settled(&schedule.handle(ScheduleEvent::Cancel, now)), [(0, StepOutcome::Failed)]);
 }
 
 #[test]
@@ -430,42 +439,45 @@ fn pauses_double_and_differ_between_steps() {
 fn trouble_of_one_kind_does_not_use_up_the_tries_of_another() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
-    let patient = Patience { budget: Duration::from_secs(30), tries: 100 };
-    let throttled = || End::Again { after: None, patience: patient, lost: false };
-    let _ = schedule.handle(Event::Begin, now);
+    let retry_policy = RetryPolicy { budget: Duration::from_secs(30), tries: 100 };
+    let throttled = || AttemptOutcome::Again { after: None, retry_policy: retry_policy, lost: false };
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     for attempt in [throttled(), throttled(), throttled(), again(None, true), again(None, true)] {
         let commands = schedule.handle(end(0, EAST, attempt), now);
         assert!(matches!(commands[..], [Command::Pause { .. }]), "{commands:?}");
-        let _ = schedule.handle(Event::Woken { step: StepIx(0), target: EAST }, now);
+        let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, now);
     }
-    assert_eq!(settled(&schedule.handle(end(0, EAST, again(None, true)), now)), [(0, Ending::Indeterminate)]);
+    assert_eq!(settled(&schedule.handle(end(0, EAST, again(None, true)), now)), [(0, StepOutcome::Indeterminate)]);
 
     let mut schedule = super::tests::schedule(&[node(&[EAST], &[], &[])], 1);
-    let _ = schedule.handle(Event::Begin, now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     let late = now + TIMEOUT - Duration::from_millis(50);
     // The step's timeout applies whatever the patience.
-    assert_eq!(settled(&schedule.handle(end(0, EAST, throttled()), late)), [(0, Ending::Failed)]);
+    assert_eq!(settled(&schedule.handle(end(0, EAST, throttled()), late)), [(0, StepOutcome::Failed)]);
 }
 
 #[test]
-fn lost_answer_makes_a_unit_that_is_given_up_indeterminate() {
+fn lost_response_makes_a_unit_that_is_given_up_indeterminate() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
-    let _ = schedule.handle(Event::Begin, now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
     let _ = schedule.handle(end(0, EAST, again(None, true)), now);
-    let commands = schedule.handle(Event::Cancel, now);
-    assert_eq!(settled(&commands), [(0, Ending::Indeterminate)]);
+    let commands = schedule.handle(ScheduleEvent::Cancel, now);
+    assert_eq!(settled(&commands), [(0, StepOutcome::Indeterminate)]);
 }
 
 #[test]
 fn cancel_lets_writes_end_and_starts_nothing() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST], &[], &[]), node(&[EAST], &[0], &[])], 1);
-    assert_eq!(started(&schedule.handle(Event::Begin, now)), [(0, 0), (0, 1)]);
-    assert_eq!(settled(&schedule.handle(Event::Cancel, now)), [(1, Ending::Cancelled), (2, Ending::Cancelled)]);
-    let _ = schedule.handle(end(0, EAST, End::Succeeded), now);
-    let last = schedule.handle(end(0, WEST, End::Succeeded), now);
-    assert_eq!(settled(&last), [(0, Ending::Succeeded)]);
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(0, 0), (0, 1)]);
+    assert_eq!(
+        settled(&schedule.handle(ScheduleEvent::Cancel, now)),
+        [(1, StepOutcome::Cancelled), (2, StepOutcome::Cancelled)]
+    );
+    let _ = schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now);
+    let last = schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now);
+    assert_eq!(settled(&last), [(0, StepOutcome::Succeeded)]);
     assert_eq!(last.last(), Some(&Command::Finish));
 }
 
@@ -473,8 +485,8 @@ fn cancel_lets_writes_end_and_starts_nothing() {
 fn unit_is_prepared_when_nothing_holds_it_back_and_starts_after_that() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[]), prepared_node(&[EAST, WEST], &[0], &[])], 8);
-    assert_eq!(preparing(&schedule.handle(Event::Begin, now)), []);
-    let commands = schedule.handle(end(0, EAST, End::Succeeded), now);
+    assert_eq!(preparing(&schedule.handle(ScheduleEvent::Begin, now)), []);
+    let commands = schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now);
     assert_eq!((preparing(&commands), started(&commands)), (vec![(1, 0), (1, 1)], vec![]));
     assert_eq!(started(&schedule.handle(prepared(1, WEST), now)), [(1, 1)]);
     assert_eq!(started(&schedule.handle(prepared(1, EAST), now)), [(1, 0)]);
@@ -484,9 +496,9 @@ fn unit_is_prepared_when_nothing_holds_it_back_and_starts_after_that() {
 fn preparing_takes_no_place_and_none_of_the_steps_time() {
     let now = Instant::now();
     let mut schedule = schedule(&[prepared_node(&[EAST], &[], &[]), node(&[EAST], &[], &[])], 1);
-    let commands = schedule.handle(Event::Begin, now);
+    let commands = schedule.handle(ScheduleEvent::Begin, now);
     assert_eq!((preparing(&commands), started(&commands)), (vec![(0, 0)], vec![(1, 0)]));
-    let _ = schedule.handle(end(1, EAST, End::Succeeded), now);
+    let _ = schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now);
     let late = now + 10 * TIMEOUT;
     let commands = schedule.handle(prepared(0, EAST), late);
     assert!(
@@ -499,8 +511,8 @@ fn preparing_takes_no_place_and_none_of_the_steps_time() {
 fn nothing_is_prepared_for_a_step_that_is_withheld() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[]), prepared_node(&[EAST], &[0], &[])], 1);
-    let _ = schedule.handle(Event::Begin, now);
-    let commands = schedule.handle(end(0, EAST, End::Failed), now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    let commands = schedule.handle(end(0, EAST, AttemptOutcome::Failed), now);
     assert_eq!(preparing(&commands), []);
     assert_eq!(commands.last(), Some(&Command::Finish));
 }
@@ -510,11 +522,11 @@ fn cancelled_run_waits_until_preparations_are_over() {
     let now = Instant::now();
     let nodes = [prepared_node(&[EAST, WEST], &[], &[]), prepared_node(&[EAST], &[0], &[])];
     let mut schedule = schedule(&nodes, 1);
-    let _ = schedule.handle(Event::Begin, now);
-    assert_eq!(settled(&schedule.handle(Event::Cancel, now)), [(1, Ending::Cancelled)]);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    assert_eq!(settled(&schedule.handle(ScheduleEvent::Cancel, now)), [(1, StepOutcome::Cancelled)]);
     assert_eq!(schedule.handle(prepared(0, EAST), now).len(), 1);
     let last = schedule.handle(prepared(0, WEST), now);
-    assert_eq!(settled(&last), [(0, Ending::Cancelled)]);
+    assert_eq!(settled(&last), [(0, StepOutcome::Cancelled)]);
     assert_eq!((started(&last), last.last()), (vec![], Some(&Command::Finish)));
 }
 
@@ -523,10 +535,10 @@ fn a_lowered_limit_holds_for_what_starts_next() {
     let now = Instant::now();
     let nodes: Vec<_> = (0..4).map(|_| node(&[EAST], &[], &[])).collect();
     let mut schedule = schedule(&nodes, 2);
-    assert_eq!(started(&schedule.handle(Event::Begin, now)).len(), 2);
-    let _ = schedule.handle(Event::Limit { target: EAST, limit: 1 }, now);
-    assert_eq!(started(&schedule.handle(end(0, EAST, End::Succeeded), now)), []);
-    assert_eq!(started(&schedule.handle(end(1, EAST, End::Succeeded), now)).len(), 1);
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)).len(), 2);
+    let _ = schedule.handle(ScheduleEvent::Limit { target: EAST, limit: 1 }, now);
+    assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now)), []);
+    assert_eq!(started(&schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now)).len(), 1);
 }
 
 #[test]
@@ -541,15 +553,15 @@ fn long_chain_and_wide_fan_are_linear() {
         })
         .collect();
     let mut schedule = schedule(&chain, 1);
-    let _ = schedule.handle(Event::Begin, now);
-    let commands = schedule.handle(end(0, EAST, End::Failed), now);
+    let _ = schedule.handle(ScheduleEvent::Begin, now);
+    let commands = schedule.handle(end(0, EAST, AttemptOutcome::Failed), now);
     assert_eq!(settled(&commands).len(), count as usize);
     assert_eq!(commands.last(), Some(&Command::Finish));
 }
 
 #[derive(Clone, Debug)]
 struct World {
-    mode: Mode,
+    mode: RunMode,
     nodes: Vec<Node>,
     limit: usize,
     /// Numbers that decide, one after the other, what happens next.
@@ -589,7 +601,7 @@ impl World {
     /// Steps that must succeed before this one.
     fn dependencies(&self, step: StepIx) -> &[StepIx] {
         match self.mode {
-            Mode::Execute if self.of_inverse.is_none() => &self.nodes[step.0 as usize].depends_on,
+            RunMode::Execute if self.of_inverse.is_none() => &self.nodes[step.0 as usize].depends_on,
             _ => &[],
         }
     }
@@ -597,20 +609,20 @@ impl World {
     /// In the inverse order: the steps that must succeed on the same target before this one.
     fn needing(&self, step: StepIx, target: Target) -> impl Iterator<Item = &StepIx> {
         let steps = self.of_inverse.iter().flat_map(move |_| &self.nodes[step.0 as usize].depends_on);
-        steps.filter(move |it| self.nodes[it.0 as usize].targets.contains(&target))
+        steps.filter(move |dependency| self.nodes[dependency.0 as usize].targets.contains(&target))
     }
 
     /// Steps that would have to succeed first if this were no rehearsal.
-    fn rehearsed(&self, step: StepIx) -> &[StepIx] {
+    fn dry_run_dependencies(&self, step: StepIx) -> &[StepIx] {
         match self.mode {
-            Mode::Execute => &[],
-            Mode::DryRun => &self.nodes[step.0 as usize].depends_on,
+            RunMode::Execute => &[],
+            RunMode::DryRun => &self.nodes[step.0 as usize].depends_on,
         }
     }
 
     /// Steps that must end before this one.
     fn earlier(&self, step: StepIx) -> impl Iterator<Item = &StepIx> {
-        self.rehearsed(step).iter().chain(&self.nodes[step.0 as usize].runs_after)
+        self.dry_run_dependencies(step).iter().chain(&self.nodes[step.0 as usize].runs_after)
     }
 }
 
@@ -638,7 +650,7 @@ fn world() -> impl Strategy<Value = World> {
                 .into_iter()
                 .enumerate()
                 .map(|(ix, (clusters, depends_on, runs_after, is_prepared))| Node {
-                    targets: clusters.into_iter().map(|it| Target::Cluster(ClusterIx(it))).collect(),
+                    targets: clusters.into_iter().map(|cluster| Target::Cluster(ClusterIx(cluster))).collect(),
                     depends_on: pick(depends_on, ix),
                     runs_after: pick(runs_after, ix),
                     is_prepared,
@@ -647,12 +659,12 @@ fn world() -> impl Strategy<Value = World> {
                 .collect::<Vec<_>>()
         })
     });
-    let mode = prop_oneof![Just(Some(Mode::Execute)), Just(Some(Mode::DryRun)), Just(None)];
+    let mode = prop_oneof![Just(Some(RunMode::Execute)), Just(Some(RunMode::DryRun)), Just(None)];
     let fate = prop::collection::vec(any::<u8>(), 1..64);
     (mode, nodes, 1usize..4, fate, prop::option::of(0usize..40), any::<bool>()).prop_map(
         |(mode, nodes, limit, fate, cancel_at, stops)| {
             let (nodes, of_inverse) = if mode.is_some() { (nodes, None) } else { (inverted(&nodes), Some(nodes)) };
-            World { mode: mode.unwrap_or(Mode::Execute), nodes, limit, fate, cancel_at, stops, of_inverse }
+            World { mode: mode.unwrap_or(RunMode::Execute), nodes, limit, fate, cancel_at, stops, of_inverse }
         },
     )
 }
@@ -676,14 +688,14 @@ proptest! {
         let mut prepared: BTreeSet<(StepIx, Target)> = BTreeSet::new();
         let mut concluded: BTreeMap<(StepIx, Target), UnitOutcome> = BTreeMap::new();
         let mut attempted: BTreeSet<StepIx> = BTreeSet::new();
-        let mut endings: BTreeMap<StepIx, Ending> = BTreeMap::new();
+        let mut endings: BTreeMap<StepIx, StepOutcome> = BTreeMap::new();
         let mut held: BTreeMap<StepIx, StepIx> = BTreeMap::new();
         let mut first_failed = None;
         let mut must_stop = false;
         let mut has_stopped = false;
         let mut cancelled = false;
         let mut finished = false;
-        let mut event = Event::Begin;
+        let mut event = ScheduleEvent::Begin;
         for turn in 0.. {
             prop_assert!(turn < 10_000, "a run must end");
             for command in schedule.handle(event.clone(), now) {
@@ -692,19 +704,19 @@ proptest! {
                     Command::Prepare { step, target } => {
                         prop_assert!(!cancelled && world.nodes[step.0 as usize].is_prepared);
                         for dependency in world.dependencies(step) {
-                            prop_assert_eq!(endings.get(dependency), Some(&Ending::Succeeded));
+                            prop_assert_eq!(endings.get(dependency), Some(&StepOutcome::Succeeded));
                         }
                         prop_assert!(prepared.insert((step, target)), "a unit is prepared once");
                         preparing.push((step, target));
                     }
-                    Command::Start { step, target, answer_deadline, deadline, .. } => {
+                    Command::Start { step, target, response_deadline, deadline, .. } => {
                         prop_assert!(!cancelled);
-                        prop_assert!(now <= answer_deadline && answer_deadline <= deadline);
+                        prop_assert!(now <= response_deadline && response_deadline <= deadline);
                         let node = &world.nodes[step.0 as usize];
                         prop_assert!(!preparing.contains(&(step, target)));
                         prop_assert_eq!(node.is_prepared, prepared.contains(&(step, target)));
                         for dependency in world.dependencies(step) {
-                            prop_assert_eq!(endings.get(dependency), Some(&Ending::Succeeded));
+                            prop_assert_eq!(endings.get(dependency), Some(&StepOutcome::Succeeded));
                         }
                         for needing in world.needing(step, target) {
                             prop_assert_eq!(concluded.get(&(*needing, target)), Some(&UnitOutcome::Succeeded));
@@ -729,17 +741,17 @@ proptest! {
                         pausing.push((step, target, until));
                     }
                     Command::Keep { step, target, by } => {
-                        prop_assert!(world.needing(step, target).any(|it| *it == by));
+                        prop_assert!(world.needing(step, target).any(|needing_step| *needing_step == by));
                         prop_assert!(concluded[&(by, target)] != UnitOutcome::Succeeded);
                     }
                     Command::Conclude { step, target, outcome } => {
                         prop_assert!(concluded.insert((step, target), outcome).is_none());
                         pausing.retain(|(paused, at, _)| (*paused, *at) != (step, target));
-                        let is_cancelled = cancelled || matches!(event, Event::Cancel);
-                        let is_refused = matches!(event, Event::Ended { end: End::Failed, .. });
+                        let is_cancelled = cancelled || matches!(event, ScheduleEvent::Cancel);
+                        let is_refused = matches!(event, ScheduleEvent::Ended { end: AttemptOutcome::Failed, .. });
                         if outcome.holds_back() && (!is_cancelled || is_refused) && first_failed.is_none() {
                             first_failed = Some(step);
-                            must_stop = world.stops && world.mode == Mode::Execute && !is_cancelled;
+                            must_stop = world.stops && world.mode == RunMode::Execute && !is_cancelled;
                         }
                     }
                     Command::Stop { failed } => {
@@ -751,78 +763,78 @@ proptest! {
                         prop_assert!(!preparing.iter().any(|(unit, _)| *unit == step), "it is still being prepared");
                         prop_assert!(endings.insert(step, ending).is_none());
                         held.extend(would_be_withheld.map(|hold| (step, hold.root)));
-                        if !cancelled && !matches!(event, Event::Cancel) {
+                        if !cancelled && !matches!(event, ScheduleEvent::Cancel) {
                             let failed = |step| has_failed(&concluded, step);
                             let held_by = |by: &StepIx| held.get(by).copied().or_else(|| failed(*by).then_some(*by));
-                            let mut behind = world.rehearsed(step).iter();
+                            let mut behind = world.dry_run_dependencies(step).iter();
                             let expected = behind.find_map(|&by| held_by(&by).map(|root| Hold { by, root }));
                             prop_assert_eq!(would_be_withheld, expected);
-                            prop_assert!(world.rehearsed(step).iter().all(|by| endings.contains_key(by)));
+                            prop_assert!(world.dry_run_dependencies(step).iter().all(|by| endings.contains_key(by)));
                         }
                         match ending {
-                            Ending::Withheld(Hold { by, root }) => {
-                                prop_assert_eq!(world.mode, Mode::Execute);
+                            StepOutcome::Withheld(Hold { by, root }) => {
+                                prop_assert_eq!(world.mode, RunMode::Execute);
                                 prop_assert!(!attempted.contains(&step));
                                 prop_assert!(world.nodes[step.0 as usize].depends_on.contains(&by));
                                 let failed =
                                     concluded.iter().any(|((at, _), outcome)| *at == root && outcome.holds_back());
                                 prop_assert!(failed, "the root of a withheld chain has failed by itself");
                             }
-                            Ending::Succeeded => {
+                            StepOutcome::Succeeded => {
                                 for &target in &world.nodes[step.0 as usize].targets {
                                     prop_assert_eq!(concluded.get(&(step, target)), Some(&UnitOutcome::Succeeded));
                                 }
                             }
-                            Ending::Cancelled => prop_assert!(cancelled || matches!(event, Event::Cancel)),
-                            Ending::NotReady | Ending::Failed | Ending::Indeterminate => {}
+                            StepOutcome::Cancelled => prop_assert!(cancelled || matches!(event, ScheduleEvent::Cancel)),
+                            StepOutcome::NotReady | StepOutcome::Failed | StepOutcome::Indeterminate => {}
                         }
                     }
                     Command::Finish => finished = true,
                 }
             }
-            cancelled |= matches!(event, Event::Cancel);
+            cancelled |= matches!(event, ScheduleEvent::Cancel);
             if finished {
                 break;
             }
             if world.cancel_at == Some(turn) {
-                event = Event::Cancel;
+                event = ScheduleEvent::Cancel;
                 continue;
             }
             let choice = fate.next().expect("a cycle does not end");
             if !preparing.is_empty() && (choice % 3 == 0 || (running.is_empty() && pausing.is_empty())) {
                 let (step, target) = preparing.remove(choice as usize % preparing.len());
-                event = Event::Prepared { step, target };
+                event = ScheduleEvent::Prepared { step, target };
                 continue;
             }
             if running.is_empty() || (choice % 5 == 0 && !pausing.is_empty()) {
                 prop_assert!(!pausing.is_empty(), "nothing runs, nothing waits, and the run has not ended");
                 let (step, target, until) = pausing.remove(choice as usize % pausing.len());
                 now = now.max(until);
-                event = Event::Woken { step, target };
+                event = ScheduleEvent::Woken { step, target };
                 continue;
             }
             let at = choice as usize % running.len();
             let (step, target) = running[at];
             if choice % 7 == 1 && in_flight[&(step, target)] {
                 in_flight.insert((step, target), false);
-                event = Event::Written { step, target };
+                event = ScheduleEvent::Written { step, target };
                 continue;
             }
             running.remove(at);
             in_flight.remove(&(step, target));
             let end = match choice % 11 {
-                0 | 1 => End::Failed,
-                2 => End::Indeterminate,
+                0 | 1 => AttemptOutcome::Failed,
+                2 => AttemptOutcome::Indeterminate,
                 3 | 4 => again(None, choice % 2 == 0),
-                5 => End::NotReady,
-                _ => End::Succeeded,
+                5 => AttemptOutcome::NotReady,
+                _ => AttemptOutcome::Succeeded,
             };
-            event = Event::Ended { step, target, end };
+            event = ScheduleEvent::Ended { step, target, end };
         }
         prop_assert_eq!(endings.len(), world.nodes.len());
         prop_assert_eq!((schedule.failed(), has_stopped), (first_failed, must_stop));
         if !cancelled && first_failed.is_none() {
-            prop_assert!(endings.values().all(|ending| *ending == Ending::Succeeded));
+            prop_assert!(endings.values().all(|ending| *ending == StepOutcome::Succeeded));
         }
     }
 }

@@ -26,7 +26,7 @@ static ONLY_TLS12: &[&SupportedProtocolVersion] = &[&rustls::version::TLS12];
 static ONLY_TLS13: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
+enum PostgresTlsMode {
     Disable,
     Allow,
     Prefer,
@@ -36,7 +36,7 @@ enum Mode {
 }
 
 pub(super) struct Tls {
-    mode: Mode,
+    mode: PostgresTlsMode,
     versions: &'static [&'static SupportedProtocolVersion],
     sends_name: bool,
     authorities: File,
@@ -62,21 +62,21 @@ struct Verifier {
 impl Tls {
     pub(super) fn of(parameters: &Parameters) -> Result<Self, String> {
         let modes = [
-            ("disable", Mode::Disable),
-            ("allow", Mode::Allow),
-            ("prefer", Mode::Prefer),
-            ("require", Mode::Require),
-            ("verify-ca", Mode::VerifyCa),
-            ("verify-full", Mode::VerifyFull),
+            ("disable", PostgresTlsMode::Disable),
+            ("allow", PostgresTlsMode::Allow),
+            ("prefer", PostgresTlsMode::Prefer),
+            ("require", PostgresTlsMode::Require),
+            ("verify-ca", PostgresTlsMode::VerifyCa),
+            ("verify-full", PostgresTlsMode::VerifyFull),
         ];
         let mode = match (parameters.choice("sslmode", &modes)?, parameters.get("sslrootcert")) {
-            (None | Some(Mode::VerifyFull), Some(SYSTEM)) => Mode::VerifyFull,
+            (None | Some(PostgresTlsMode::VerifyFull), Some(SYSTEM)) => PostgresTlsMode::VerifyFull,
             (_, Some(SYSTEM)) => return Err("sslrootcert=system needs sslmode=verify-full".into()),
-            (mode, _) => mode.unwrap_or(Mode::Prefer),
+            (mode, _) => mode.unwrap_or(PostgresTlsMode::Prefer),
         };
         // Direct negotiation only saves a round trip, so the usual one serves as well. libpq refuses it with a mode that allows plaintext.
         let is_direct = parameters.choice("sslnegotiation", &[("postgres", false), ("direct", true)])? == Some(true);
-        if is_direct && matches!(mode, Mode::Disable | Mode::Allow | Mode::Prefer) {
+        if is_direct && matches!(mode, PostgresTlsMode::Disable | PostgresTlsMode::Allow | PostgresTlsMode::Prefer) {
             return Err("sslnegotiation=direct needs sslmode=require, verify-ca or verify-full".into());
         }
         let file =
@@ -94,10 +94,12 @@ impl Tls {
     /// Returns how to connect, and how to try again if that is refused.
     pub(super) fn attempts(&self) -> (SslMode, Option<SslMode>) {
         match self.mode {
-            Mode::Disable => (SslMode::Disable, None),
-            Mode::Allow => (SslMode::Disable, Some(SslMode::Require)),
-            Mode::Prefer => (SslMode::Prefer, Some(SslMode::Disable)),
-            Mode::Require | Mode::VerifyCa | Mode::VerifyFull => (SslMode::Require, None),
+            PostgresTlsMode::Disable => (SslMode::Disable, None),
+            PostgresTlsMode::Allow => (SslMode::Disable, Some(SslMode::Require)),
+            PostgresTlsMode::Prefer => (SslMode::Prefer, Some(SslMode::Disable)),
+            PostgresTlsMode::Require | PostgresTlsMode::VerifyCa | PostgresTlsMode::VerifyFull => {
+                (SslMode::Require, None)
+            }
         }
     }
 
@@ -107,7 +109,7 @@ impl Tls {
         let is_used = attempt != SslMode::Disable;
         let verifier = Verifier {
             trusted: if is_used { self.trusted()? } else { Some(Vec::new()) },
-            checks_name: self.mode == Mode::VerifyFull,
+            checks_name: self.mode == PostgresTlsMode::VerifyFull,
             algorithms: provider.signature_verification_algorithms,
         };
         let builder = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(self.versions);
@@ -130,8 +132,8 @@ impl Tls {
             (Some(_), _) if in_home("root.crl").is_some_and(|list| list.exists()) => {
                 Err("~/.postgresql/root.crl exists, and lists of revoked certificates are not supported".into())
             }
-            (None, Mode::VerifyFull) => Ok(Some(rustls_native_certs::load_native_certs().certs)),
-            (None, Mode::VerifyCa) => {
+            (None, PostgresTlsMode::VerifyFull) => Ok(Some(rustls_native_certs::load_native_certs().certs)),
+            (None, PostgresTlsMode::VerifyCa) => {
                 Err("sslmode=verify-ca needs sslrootcert, because anybody can get a certificate of a public authority"
                     .into())
             }
@@ -221,8 +223,9 @@ impl ServerCertVerifier for Verifier {
         let fields = parse(certificate)?;
         let key = &fields.public_key().subject_public_key.data;
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-        let is_valid =
-            of_scheme.flat_map(|(_, all)| *all).any(|it| it.verify_signature(key, message, signed.signature()).is_ok());
+        let is_valid = of_scheme
+            .flat_map(|(_, all)| *all)
+            .any(|algorithm| algorithm.verify_signature(key, message, signed.signature()).is_ok());
         is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
     }
 

@@ -75,7 +75,7 @@ fn unsupported(name: &str) -> String {
 }
 
 fn decode(text: &str) -> Result<String, String> {
-    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|it| !it.contains('\0'));
+    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|decoded| !decoded.contains('\0'));
     decoded.map(String::from).ok_or_else(malformed)
 }
 
@@ -87,7 +87,7 @@ impl Parameters {
         let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         // Such a URL may parse, but with a part of the password as a name, which errors show.
-        if [hosts, database, query].iter().any(|it| it.contains('#'))
+        if [hosts, database, query].iter().any(|part| part.contains('#'))
             || (login.contains('@') && login.contains('#'))
             || database.contains(['@', '='])
             || hosts.contains('=')
@@ -105,12 +105,12 @@ impl Parameters {
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             all.extend([of_query(parameter)?]);
         }
-        let is_set = |name: &str| variable(name).filter(|it| !it.is_empty());
+        let is_set = |name: &str| variable(name).filter(|value| !value.is_empty());
         if let Some((_, name)) = REFUSED.iter().find(|(_, name)| is_set(name).is_some()) {
             return Err(unsupported(&format!("the variable {name}")));
         }
         let mut defaults: BTreeMap<_, _> = KNOWN.iter().filter_map(|(name, its)| Some((*name, is_set(its)?))).collect();
-        if is_set("PGREQUIRESSL").is_some_and(|it| it.starts_with('1')) {
+        if is_set("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) {
             defaults.entry("sslmode").or_insert_with(|| "require".into());
         }
         defaults.extend(all);
@@ -118,20 +118,22 @@ impl Parameters {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str).filter(|it| !it.is_empty())
+        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     pub(super) fn list(&self, name: &str) -> Vec<&str> {
-        self.get(name).into_iter().flat_map(|it| it.split(',')).collect()
+        self.get(name).into_iter().flat_map(|list| list.split(',')).collect()
     }
 
     pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
-        self.get(name).map(|it| it.trim().parse().map_err(|_| format!("{name} must be a whole number"))).transpose()
+        self.get(name)
+            .map(|value| value.trim().parse().map_err(|_| format!("{name} must be a whole number")))
+            .transpose()
     }
 
     pub(super) fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
-        let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(value)).map(|(_, it)| Some(*it));
+        let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(value)).map(|(_, choice)| Some(*choice));
         let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
         found.ok_or_else(|| format!("{name} must be one of {}", words.join(", ")))
     }
@@ -143,7 +145,7 @@ fn host_and_port(text: &str) -> Option<(&str, &str)> {
         Some(rest) => (rest?.0, rest?.1.strip_prefix(':')?),
         None => text.split_once(':').unwrap_or((text, "")),
     };
-    port.bytes().all(|it| it.is_ascii_digit()).then_some((host, port))
+    port.bytes().all(|byte| byte.is_ascii_digit()).then_some((host, port))
 }
 
 fn of_query(parameter: &str) -> Result<(&'static str, String), String> {

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::store::{
-    deliveries::{Claim, MAX_AGE},
-    rollouts::{Change, NewRollout},
+    deliveries::{DeliveryClaimUpdate, MAX_AGE},
+    rollouts::{NewRollout, RolloutCommit},
 };
 
 const WEBHOOK: Subscriber = [1; 16];
@@ -12,7 +12,7 @@ const WEBHOOK: Subscriber = [1; 16];
 async fn store_ended(store: &Store, id: &str) {
     let info =
         v1::RolloutInfo { rollout_id: id.into(), finished: Some(SystemTime::now().into()), ..Default::default() };
-    let first = Change {
+    let first = RolloutCommit {
         entries: Vec::new(),
         info,
         is_of_command: false,
@@ -43,11 +43,11 @@ async fn delivery_has_one_claim_and_goes_behind_the_others_if_it_fails() {
     assert_eq!(store.claim_delivery(&first, LONG).await, Ok(Some(0)));
     store.advance_delivery(&first, 0, None).await.unwrap();
     assert_eq!(store.claim_delivery(&first, LONG).await, Ok(None));
-    store.advance_delivery(&first, 0, Some(Claim::Failed)).await.unwrap();
+    store.advance_delivery(&first, 0, Some(DeliveryClaimUpdate::Failed)).await.unwrap();
     assert_eq!(due(&store).await, ["b", "a"]);
 
     store.advance_delivery(&first, 1, None).await.unwrap();
-    store.advance_delivery(&first, 0, Some(Claim::Released)).await.unwrap();
+    store.advance_delivery(&first, 0, Some(DeliveryClaimUpdate::Released)).await.unwrap();
     assert_eq!(due(&store).await, ["b"], "a late executor does not take a delivery back");
 }
 

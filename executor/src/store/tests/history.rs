@@ -17,7 +17,7 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
         let name = format!("d{}", number % 5);
         run.info.design = Some(v1::DesignRef { id, name, ..Default::default() });
         run.info.caller = format!("u{}", number % 7);
-        run.contexts = [number % 11, number % 13].map(|it| format!("c{it}")).into();
+        run.contexts = [number % 11, number % 13].map(|context_number| format!("c{context_number}")).into();
         if number % 2 == 0 {
             start(&store, &run).await;
         } else {
@@ -25,13 +25,15 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
         }
         all.insert(0, run);
     }
-    let some = Visible { caller: "u1".into(), contexts: (0..9).map(|it| format!("c{it}")).collect() };
+    let some =
+        Visible { caller: "u1".into(), contexts: (0..9).map(|context_number| format!("c{context_number}")).collect() };
     for choice in 0..3 * 5 * 2 * 2 {
         let name = ["", "d1", "d4"][choice % 3];
         let prefix = ["", "a", "a1", "%", "a\0"][choice / 3 % 5];
         let visible = [None, Some(&some)][choice / 15 % 2];
         let skipped = [0_usize, 100][choice / 30];
-        let before_run_id = skipped.checked_sub(1).map(|it| all[it].info.run_id.clone()).unwrap_or_default();
+        let before_run_id =
+            skipped.checked_sub(1).map(|position| all[position].info.run_id.clone()).unwrap_or_default();
         let request = v1::ListRunsRequest {
             name: name.into(),
             run_id_prefix: prefix.into(),
@@ -39,9 +41,9 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
             ..Default::default()
         };
         let wanted = all[skipped..].iter().filter(|NewRun { info, contexts, .. }| {
-            info.design.as_ref().is_some_and(|it| ["", &it.id, &it.name].contains(&name))
+            info.design.as_ref().is_some_and(|design| ["", &design.id, &design.name].contains(&name))
                 && info.run_id.starts_with(prefix)
-                && visible.is_none_or(|it| it.caller == info.caller || contexts.is_subset(&it.contexts))
+                && visible.is_none_or(|visible| visible.caller == info.caller || contexts.is_subset(&visible.contexts))
         });
         let wanted: Vec<_> = wanted.take(20).map(|run| run.info.run_id.clone()).collect();
         assert_eq!(ids(&store, &request, visible, 20).await, wanted, "{choice}");
@@ -60,7 +62,7 @@ async fn as_schema_2(store: &Store, number: i64, run: &NewRun) {
     );
     session.script(&sql).await.unwrap();
     let filters = [index::design(&run.info.design.as_ref().unwrap().id), index::caller(&run.info.caller)];
-    index::insert(&mut session, "run_filters (run, digest)", &filters.map(|it| (number, it))).await.unwrap();
+    index::insert(&mut session, "run_filters (run, digest)", &filters.map(|digest| (number, digest))).await.unwrap();
     contexts::record(&mut session, number, &run.contexts).await.unwrap();
     session.commit().await.unwrap();
 }

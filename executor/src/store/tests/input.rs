@@ -6,7 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use futures::future::join_all;
 
 use super::{
-    super::{Batch, Error, Store, location::Location},
+    super::{CommitBatch, Error, Store, location::Location},
     Files, LONG, OVER, batch, count, event, finish, new_run, sql, start,
 };
 
@@ -199,7 +199,7 @@ async fn a_full_disk_fails_a_whole_batch_and_loses_nothing() {
     store.append(&claim, &batch(1, 1)).await.unwrap();
     // The limit is that of the one connection, and goes with it.
     sql(&store, "PRAGMA max_page_count = 128").await;
-    let large = Batch { events: (2..6).map(|sequence| event(sequence, 300_000)).collect(), ..batch(2, 0) };
+    let large = CommitBatch { events: (2..6).map(|sequence| event(sequence, 300_000)).collect(), ..batch(2, 0) };
     let error = store.append(&claim, &large).await.unwrap_err();
     assert!(matches!(&error, Error::Unavailable(text) if text.contains("free some space")), "{error:?}");
     assert_eq!(store.progress("a").await.unwrap().events, batch(1, 1).events);

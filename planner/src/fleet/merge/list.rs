@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{DIRECTIVE, Doubt, Merging, Mistake, Place, SET_ORDER, deletes, mistake};
+use super::{DIRECTIVE, MergeWarning, Merging, PatchError, SET_ORDER, SchemaPosition, deletes, mistake};
 use crate::document::{Node, Value};
 use crate::fleet::image::Reference;
 use crate::graph::Slips;
@@ -27,7 +27,7 @@ struct Index {
 }
 
 impl Matched {
-    fn at(place: Place<'_>, list: &[Node<'_>]) -> Self {
+    fn at(place: SchemaPosition<'_>, list: &[Node<'_>]) -> Self {
         match place.schema {
             Some(schema) if schema.has_strategy("merge") => schema.merge_key().map_or(Self::ByValue, Self::ByKey),
             Some(_) => Self::Never,
@@ -40,7 +40,7 @@ impl Matched {
     }
 
     /// Recognises the lists of a pod or a Service in a custom resource, for which kubectl has no such patches.
-    fn by_name_of(Place { parent, name, .. }: Place<'_>) -> Self {
+    fn by_name_of(SchemaPosition { parent, name, .. }: SchemaPosition<'_>) -> Self {
         Self::ByKey(match (parent, name) {
             (_, "containers" | "initContainers" | "env" | "volumes")
             | ("spec", "imagePullSecrets")
@@ -98,8 +98,8 @@ impl Merging {
         list: &mut Vec<Node<'_>>,
         patch: &[Node<'static>],
         order: Option<&[Node<'static>]>,
-        place: Place<'_>,
-    ) -> Result<(), Mistake> {
+        place: SchemaPosition<'_>,
+    ) -> Result<(), PatchError> {
         let name = place.name;
         let matched = Matched::at(place, list);
         let (directives, items): (Vec<_>, Vec<_>) = patch.iter().partition(|item| item.get(&[DIRECTIVE]).is_some());
@@ -137,7 +137,7 @@ impl Merging {
             named.push(position);
         }
         if ["containers", "initContainers"].contains(&name) {
-            self.doubts.extend(doubts_about_containers(list, known, &named, place).map(Doubt::Container));
+            self.warnings.extend(container_warning(list, known, &named, place).map(MergeWarning::Container));
         }
         let ordered: Vec<_> = order.into_iter().flatten().filter_map(|item| index.find(item, list)).collect();
         arrange(list, known, ordered.into_iter().chain(named));
@@ -145,7 +145,7 @@ impl Merging {
     }
 
     /// Sets the items to null that `item` stands for.
-    fn delete(&mut self, list: &mut [Node<'_>], index: &Index, item: &Node<'_>, name: &str) -> Result<(), Mistake> {
+    fn delete(&mut self, list: &mut [Node<'_>], index: &Index, item: &Node<'_>, name: &str) -> Result<(), PatchError> {
         if !matches!(index.matched, Matched::ByKey(_)) {
             let advice = "write the items that it shall have";
             return mistake(
@@ -156,7 +156,7 @@ impl Merging {
         needs_identity(index.matched, item, name)?;
         let Some(first) = index.find(item, list) else {
             let message = format!("{} has no such item to delete; correct or remove this one", quoted(name));
-            self.doubts.push(Doubt::NothingDeleted(Mistake { at: item.at, message }));
+            self.warnings.push(MergeWarning::NothingDeleted(PatchError { at: item.at, message }));
             return Ok(());
         };
         let protocol = |item: &Node<'_>| item.get(&["protocol"]).and_then(Node::as_str).map(str::to_owned);
@@ -173,7 +173,7 @@ impl Merging {
     }
 }
 
-fn needs_identity(matched: Matched, item: &Node<'_>, name: &str) -> Result<(), Mistake> {
+fn needs_identity(matched: Matched, item: &Node<'_>, name: &str) -> Result<(), PatchError> {
     match matched {
         _ if matched.identity(item).is_some() => Ok(()),
         Matched::ByKey(key) => {
@@ -202,7 +202,11 @@ fn arrange(list: &mut Vec<Node<'_>>, known: usize, named: impl Iterator<Item = u
 }
 
 /// Applies `$setElementOrder` to a list that the patch does not change otherwise.
-pub(super) fn reorder(list: &mut Vec<Node<'_>>, order: &[Node<'_>], place: Place<'_>) -> Result<(), Mistake> {
+pub(super) fn reorder(
+    list: &mut Vec<Node<'_>>,
+    order: &[Node<'_>],
+    place: SchemaPosition<'_>,
+) -> Result<(), PatchError> {
     let matched = Matched::at(place, list);
     if let (Matched::Never, Some(first)) = (matched, order.first()) {
         return mistake(first.at, format!("`{SET_ORDER}` is only for a list that is merged; write the list itself"));
@@ -220,7 +224,12 @@ pub(super) fn delete_values(list: &mut Vec<Node<'_>>, values: &[Node<'_>]) {
 }
 
 /// Finds a new container, one after the first `known`, that was most likely meant to be one of those.
-fn doubts_about_containers(list: &[Node<'_>], known: usize, named: &[usize], place: Place<'_>) -> Option<Mistake> {
+fn container_warning(
+    list: &[Node<'_>],
+    known: usize,
+    named: &[usize],
+    place: SchemaPosition<'_>,
+) -> Option<PatchError> {
     fn text<'n>(container: &'n Node<'_>, key: &str) -> &'n str {
         container.get(&[key]).and_then(Node::as_str).unwrap_or_default()
     }
@@ -244,6 +253,6 @@ fn doubts_about_containers(list: &[Node<'_>], known: usize, named: &[usize], pla
             _ => return None,
         };
         let message = format!("the patch adds the container {}, which the object does not have; {why}", quoted(name));
-        Some(Mistake { at: new.at, message })
+        Some(PatchError { at: new.at, message })
     })
 }

@@ -11,8 +11,10 @@ fn merged_as(schema: Option<BuiltIn>, object: &str, patch: &str) -> Result<(Json
         let node = document::read(Text::new(text), &Limits::default()).0.unwrap();
         node.owned(&|at| at).as_map().unwrap().clone()
     });
-    let doubts = merge(&mut object, &patch, schema).map_err(|mistake| mistake.message)?;
-    let messages = doubts.into_iter().map(|(Doubt::NothingDeleted(doubt) | Doubt::Container(doubt))| doubt.message);
+    let warnings = merge(&mut object, &patch, schema).map_err(|mistake| mistake.message)?;
+    let messages = warnings
+        .into_iter()
+        .map(|(MergeWarning::NothingDeleted(warning) | MergeWarning::Container(warning))| warning.message);
     Ok((serde_json::from_str(&document::map_to_json(&object)).unwrap(), messages.collect()))
 }
 
@@ -50,7 +52,7 @@ fn lists_that_kubectl_would_get_wrong_or_does_not_know() {
 }
 
 #[test]
-fn container_that_was_meant_to_be_another_is_doubted_and_a_sidecar_is_not() {
+fn container_that_was_meant_to_be_another_gets_a_warning_and_a_sidecar_does_not() {
     let pod = "spec: {containers: [{name: server, image: 'web:1'}]}";
     for (containers, part) in [
         ("{name: sever, image: other}", Some("did you mean \"server\"")),
@@ -63,9 +65,9 @@ fn container_that_was_meant_to_be_another_is_doubted_and_a_sidecar_is_not() {
         ("{name: server, $patch: delete}, {name: web, image: 'web:1'}", None),
     ] {
         let patch = format!("spec: {{containers: [{containers}]}}");
-        let (_, doubts) = merged_as(BuiltIn::of_kind("v1", "Pod"), pod, &patch).unwrap();
-        assert_eq!(doubts.len(), usize::from(part.is_some()), "{containers}");
-        assert!(doubts.concat().contains(part.unwrap_or_default()), "{doubts:?}");
+        let (_, warnings) = merged_as(BuiltIn::of_kind("v1", "Pod"), pod, &patch).unwrap();
+        assert_eq!(warnings.len(), usize::from(part.is_some()), "{containers}");
+        assert!(warnings.concat().contains(part.unwrap_or_default()), "{warnings:?}");
     }
 }
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use switchyard_proto::v1;
 
-use super::{Field, MAX_BYTES, MAX_TEXT, Reader};
+use super::{FleetField, FleetReader, MAX_BYTES, MAX_TEXT};
 use crate::budget::Budget;
 use crate::document::{At, Node, Path, Value};
-use crate::fleet::change::{Change, What};
-use crate::fleet::merge::Mistake;
-use crate::fleet::patch::{Patch, Target};
+use crate::fleet::change::{OverrideChange, What};
+use crate::fleet::merge::PatchError;
+use crate::fleet::patch::{Patch, PatchTarget};
 use crate::fleet::{Common, Invalid, image, problem};
 use crate::problem::{quoted, shortened};
 
@@ -20,7 +20,7 @@ impl Common {
     pub(crate) fn read(files: &[v1::File], images: &[v1::Image], budget: &Budget) -> Result<Arc<Self>, Invalid> {
         let mut common = Self::default();
         // Positions of the images, which are in no file.
-        let of_request = Reader::new("", &[], At::PATCHES, budget);
+        let of_request = FleetReader::new("", &[], At::PATCHES, budget);
         let refuse = |field: String, why| of_request.fleet.invalid(vec![problem(field, At::PATCHES, why)]);
         if files.len() > MAX_FILES || files.iter().map(|file| file.content.len()).sum::<usize>() > MAX_BYTES {
             let why =
@@ -31,7 +31,7 @@ impl Common {
         let mut start = At::PATCHES.offset() + 1;
         for file in files {
             let name = if file.name.len() > MAX_TEXT { shortened(&file.name) } else { file.name.clone() };
-            let mut reader = Reader::new(&name, &file.content, At::new(start), budget);
+            let mut reader = FleetReader::new(&name, &file.content, At::new(start), budget);
             common.changes.extend(reader.patch_file());
             reader.fleet.check(reader.problems)?;
             start += reader.fleet.file.text.len() + 1;
@@ -46,13 +46,13 @@ impl Common {
     }
 }
 
-fn of_image(image: v1::Image, field: String, at: At) -> Change {
-    Change { bytes: prost::Message::encoded_len(&image), what: What::Image(image), field, at }
+fn of_image(image: v1::Image, field: String, at: At) -> OverrideChange {
+    OverrideChange { bytes: prost::Message::encoded_len(&image), what: What::Image(image), field, at }
 }
 
-impl Reader<'_> {
+impl FleetReader<'_> {
     /// Reads a file whose documents are patches or lists of them.
-    fn patch_file(&mut self) -> Vec<Change> {
+    fn patch_file(&mut self) -> Vec<OverrideChange> {
         let documents = self.documents_of_file();
         let mut patches = Vec::new();
         for document in documents.iter().filter(|document| !document.is_null()) {
@@ -74,7 +74,7 @@ impl Reader<'_> {
         patches.iter().filter_map(|patch| self.patch(patch)).collect()
     }
 
-    pub(super) fn patch(&mut self, whole: &Field<'_>) -> Option<Change> {
+    pub(super) fn patch(&mut self, whole: &FleetField<'_>) -> Option<OverrideChange> {
         if whole.0.get(&["op"]).is_some() {
             return self
                 .refuse(whole, "a JSON patch is not supported; write the fields to set in `merge`, beside a `target`");
@@ -98,8 +98,8 @@ impl Reader<'_> {
         let merge = merge.as_str().map_or_else(|| Some(merge.clone()), |text| self.document(text, merge.at))?;
         let mut target = match &target {
             Some(field) => self.target(field)?,
-            None if labels.is_some() => Target::default(),
-            None => Target::of_head(&merge).or_else(|| self.refuse(whole, incomplete))?,
+            None if labels.is_some() => PatchTarget::default(),
+            None => PatchTarget::of_head(&merge).or_else(|| self.refuse(whole, incomplete))?,
         };
         if let Some(field) = &labels {
             self.selector(field)?;
@@ -108,22 +108,24 @@ impl Reader<'_> {
         let bytes = merge.bytes();
         let Value::Map(merge) = merge.value else { return self.wrong(&(&merge, path), "a map of the fields to set") };
         match Patch::new(target, merge) {
-            Ok(patch) => Some(Change { what: What::Patch(Box::new(patch)), field: whole.1.to_string(), at, bytes }),
-            Err(Mistake { at, message }) => self.refuse(&(&Node::new(at, Value::Null), path), message),
+            Ok(patch) => {
+                Some(OverrideChange { what: What::Patch(Box::new(patch)), field: whole.1.to_string(), at, bytes })
+            }
+            Err(PatchError { at, message }) => self.refuse(&(&Node::new(at, Value::Null), path), message),
         }
     }
 
-    fn target(&mut self, field: &Field<'_>) -> Option<Target> {
+    fn target(&mut self, field: &FleetField<'_>) -> Option<PatchTarget> {
         let forms = "KIND, KIND/NAME or KIND/NAMESPACE/NAME; labels go into `labelSelector`";
         if field.0.as_map().is_some() {
             return self.wrong(field, forms);
         }
         let text = self.text(field, MAX_TEXT)?;
-        Target::parse(text).or_else(|| self.refuse(field, format!("{} is no object; write {forms}", quoted(text))))
+        PatchTarget::parse(text).or_else(|| self.refuse(field, format!("{} is no object; write {forms}", quoted(text))))
     }
 
     /// Reads a list as in a kustomization, or a map from names to images.
-    pub(super) fn images(&mut self, images: Option<Field<'_>>) -> Vec<Change> {
+    pub(super) fn images(&mut self, images: Option<FleetField<'_>>) -> Vec<OverrideChange> {
         let Some((map, path)) = images.as_ref().and_then(|(node, path)| Some((node.as_map()?, path))) else {
             return self.items(images, usize::MAX).iter().filter_map(|item| self.image(item)).collect();
         };
@@ -135,7 +137,7 @@ impl Reader<'_> {
         short.collect()
     }
 
-    fn image(&mut self, whole: &Field<'_>) -> Option<Change> {
+    fn image(&mut self, whole: &FleetField<'_>) -> Option<OverrideChange> {
         const KEYS: [&str; 4] = ["name", "newName", "newTag", "digest"];
         let known = self.problems.len();
         let fields = self.fields(whole, KEYS)?;
@@ -155,7 +157,7 @@ impl Reader<'_> {
         self.checked_image(whole, image::check(&image).map(|()| image))
     }
 
-    fn checked_image(&mut self, field: &Field<'_>, image: Result<v1::Image, String>) -> Option<Change> {
+    fn checked_image(&mut self, field: &FleetField<'_>, image: Result<v1::Image, String>) -> Option<OverrideChange> {
         match image {
             Ok(image) => Some(of_image(image, field.1.to_string(), field.0.at)),
             Err(why) => self.refuse(field, why),

@@ -5,19 +5,19 @@ use std::time::Duration;
 use switchyard_proto::v1::{OnNoData, PlannedCheck, Prometheus};
 use switchyard_service::checks::{Address, MAX_CHECKS, MAX_QUERY, Query, check_bounds};
 
-use super::{Field, MAX_TEXT, Reader, scalar};
-use crate::fleet::stage::Check;
+use super::{FleetField, FleetReader, MAX_TEXT, scalar};
+use crate::fleet::stage::StageCheck;
 use crate::problem::quoted;
 
 const KEYS: [&str; 7] = ["name", "query", "min", "max", "onNoData", "maxFailures", "after"];
 /// Number of failures that a check tolerates by default, so that a single spike takes no rollout back.
 const MAX_FAILURES: u32 = 1;
 
-impl Reader<'_> {
-    pub(super) fn prometheus(&mut self, whole: &Field<'_>) -> Option<Prometheus> {
+impl FleetReader<'_> {
+    pub(super) fn prometheus(&mut self, whole: &FleetField<'_>) -> Option<Prometheus> {
         let known = self.problems.len();
         let [service, url] = self.fields(whole, ["service", "url"])?;
-        let mut text = |field: &Option<Field<'_>>| Some(self.text(field.as_ref()?, MAX_TEXT)?.to_owned());
+        let mut text = |field: &Option<FleetField<'_>>| Some(self.text(field.as_ref()?, MAX_TEXT)?.to_owned());
         let prometheus =
             Prometheus { service: text(&service).unwrap_or_default(), url: text(&url).unwrap_or_default() };
         if self.problems.len() == known
@@ -29,7 +29,7 @@ impl Reader<'_> {
     }
 
     /// `members` are the positions of the entries that the stage has.
-    pub(super) fn checks(&mut self, list: Option<Field<'_>>, members: &[usize]) -> Vec<Check> {
+    pub(super) fn checks(&mut self, list: Option<FleetField<'_>>, members: &[usize]) -> Vec<StageCheck> {
         let items = self.items(list, MAX_CHECKS);
         if let Some(first) = items.first()
             && self.fleet.prometheus.is_none()
@@ -44,7 +44,7 @@ impl Reader<'_> {
         checks
     }
 
-    fn check(&mut self, whole: &Field<'_>, earlier: &[Check], members: &[usize]) -> Option<Check> {
+    fn check(&mut self, whole: &FleetField<'_>, earlier: &[StageCheck], members: &[usize]) -> Option<StageCheck> {
         let known = self.problems.len();
         let [name, query, min, max, on_no_data, max_failures, after] = self.fields(whole, KEYS)?;
         self.refuse_empty_values(whole, &KEYS);
@@ -74,18 +74,18 @@ impl Reader<'_> {
         self.require_labels(&query, &labels, members)?;
         let after = after.or_else(|| self.default_after(&query, parsed.longest_range))?;
         settings.after = after.try_into().ok();
-        Some(Check { settings, after, labels })
+        Some(StageCheck { settings, after, labels })
     }
 
     /// By default a check waits until its query no longer reaches back to the former version.
-    fn default_after(&mut self, query: &Field<'_>, longest_range: Option<Duration>) -> Option<Duration> {
+    fn default_after(&mut self, query: &FleetField<'_>, longest_range: Option<Duration>) -> Option<Duration> {
         longest_range.filter(|range| *range <= switchyard_proto::LONGEST_SOAK).or_else(|| {
             let advice = "write it as in [5m], or say with `after` when the check begins";
             self.refuse(query, format!("a range of the query is no duration of at most 30 days; {advice}"))
         })
     }
 
-    fn require_labels(&mut self, query: &Field<'_>, labels: &[String], members: &[usize]) -> Option<()> {
+    fn require_labels(&mut self, query: &FleetField<'_>, labels: &[String], members: &[usize]) -> Option<()> {
         for key in labels {
             if let Some(without) = members.iter().find(|ix| !self.fleet.entries[**ix].labels.contains_key(key)) {
                 let cluster = quoted(&self.fleet.entries[*without].name);
@@ -96,19 +96,19 @@ impl Reader<'_> {
         Some(())
     }
 
-    fn bound(&mut self, field: &Field<'_>) -> Option<f64> {
+    fn bound(&mut self, field: &FleetField<'_>) -> Option<f64> {
         let bound = scalar(field).parse().ok().filter(|bound: &f64| bound.is_finite());
         bound.or_else(|| self.refuse(field, "a bound must be a number without a unit, such as 0.01 for 1%"))
     }
 
-    fn max_failures(&mut self, field: &Field<'_>) -> Option<u32> {
+    fn max_failures(&mut self, field: &FleetField<'_>) -> Option<u32> {
         scalar(field)
             .parse()
             .ok()
             .or_else(|| self.refuse(field, "`maxFailures` of a check must be a whole number from 0"))
     }
 
-    fn on_no_data(&mut self, field: &Field<'_>) -> Option<OnNoData> {
+    fn on_no_data(&mut self, field: &FleetField<'_>) -> Option<OnNoData> {
         match self.text(field, MAX_TEXT)? {
             "wait" => Some(OnNoData::Wait),
             "pass" => Some(OnNoData::Pass),

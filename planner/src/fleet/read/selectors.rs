@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::{Field, MAX_PROBLEMS, MAX_TEXT, Reader};
+use super::{FleetField, FleetReader, MAX_PROBLEMS, MAX_TEXT};
 use crate::document::{At, Node};
 use crate::fleet::selector::Selector;
-use crate::fleet::{Entry, problem};
+use crate::fleet::{ClusterEntry, problem};
 use crate::problem::quoted;
 
 pub(super) const NEEDS_QUOTES: &str = "YAML takes a `!` or `*` at the start of a selector for its own; put the selector in quotes, as in `select: \"!canary\"`";
@@ -13,7 +13,7 @@ pub(super) const NEEDS_QUOTES: &str = "YAML takes a `!` or `*` at the start of a
 /// The positions of the entries that have a label, by its key and its value.
 pub(super) type Labels = HashMap<String, HashMap<String, Vec<usize>>>;
 
-pub(super) fn labels_of(entries: &[Entry]) -> Labels {
+pub(super) fn labels_of(entries: &[ClusterEntry]) -> Labels {
     let mut labels = Labels::new();
     for (position, entry) in entries.iter().enumerate() {
         for (key, value) in &entry.labels {
@@ -23,9 +23,9 @@ pub(super) fn labels_of(entries: &[Entry]) -> Labels {
     labels
 }
 
-impl Reader<'_> {
+impl FleetReader<'_> {
     /// Returns the positions of the entries that a selector matches, at least one.
-    pub(super) fn select(&mut self, field: &Field<'_>, labels: Option<&Labels>) -> Option<Vec<usize>> {
+    pub(super) fn select(&mut self, field: &FleetField<'_>, labels: Option<&Labels>) -> Option<Vec<usize>> {
         if field.0.as_str() == Some("*") {
             return labels.map(|_| (0..self.fleet.entries.len()).collect());
         }
@@ -43,23 +43,23 @@ impl Reader<'_> {
             }
             None => (0..self.fleet.entries.len()).collect(),
         };
-        let matches = |entry: &Entry| selector.matches(|key| entry.labels.get(key).map(String::as_str));
+        let matches = |entry: &ClusterEntry| selector.matches(|key| entry.labels.get(key).map(String::as_str));
         let selected: Vec<_> =
             candidates.into_iter().filter(|&position| matches(&self.fleet.entries[position])).collect();
         if selected.is_empty() {
             let text = quoted(field.0.as_str().unwrap_or_default());
             return self.refuse(field, format!("{text} matches no cluster; compare it with the labels in `clusters`"));
         }
-        self.doubt_values(field, &selector, labels);
+        self.warn_of_unknown_values(field, &selector, labels);
         Some(selected)
     }
 
     /// Notes a value that no cluster has. Misspelled after `!=`, it selects the very clusters that it should exclude.
-    fn doubt_values(&mut self, (node, path): &Field<'_>, selector: &Selector<'_>, labels: &Labels) {
+    fn warn_of_unknown_values(&mut self, (node, path): &FleetField<'_>, selector: &Selector<'_>, labels: &Labels) {
         let Some((key, value)) = selector.values().find(|(key, value)| !labels[*key].contains_key(*value)) else {
             return;
         };
-        if self.fleet.doubts.len() < MAX_PROBLEMS {
+        if self.fleet.warnings.len() < MAX_PROBLEMS {
             let known: BTreeSet<_> = labels[key].keys().collect();
             let mut some: Vec<_> = known.iter().take(5).map(|known| quoted(known)).collect();
             if known.len() > some.len() {
@@ -71,11 +71,11 @@ impl Reader<'_> {
                 quoted(key),
                 some.join(", ")
             );
-            self.fleet.doubts.push(problem(path.clone(), node.at, why));
+            self.fleet.warnings.push(problem(path.clone(), node.at, why));
         }
     }
 
-    pub(super) fn selector<'n>(&mut self, field: &Field<'n>) -> Option<Selector<'n>> {
+    pub(super) fn selector<'n>(&mut self, field: &FleetField<'n>) -> Option<Selector<'n>> {
         // `! canary` would be read as `canary`, its opposite.
         if self.is_unquoted_selector(field.0.at) {
             return self.refuse(field, NEEDS_QUOTES);

@@ -3,7 +3,7 @@
 use switchyard_proto::MAX_STAGES;
 use switchyard_proto::v1::{OnStageFailure, PlannedStage};
 
-use super::{Field, Labels, MAX_TEXT, Reader, scalar};
+use super::{FleetField, FleetReader, Labels, MAX_TEXT, scalar};
 use crate::document::Value;
 use crate::fleet::stage::{Amount, Stage};
 use crate::problem::quoted;
@@ -11,15 +11,15 @@ use crate::problem::quoted;
 const KEYS: [&str; 9] =
     ["name", "select", "atOnce", "maxFailures", "soak", "runTests", "approval", "separateApprover", "checks"];
 
-impl Reader<'_> {
+impl FleetReader<'_> {
     /// `labels` is `None` if they are not known.
     pub(super) fn stages(
         &mut self,
-        stages: Option<Field<'_>>,
-        on_failure: Option<Field<'_>>,
+        stages: Option<FleetField<'_>>,
+        on_failure: Option<FleetField<'_>>,
         labels: Option<&Labels>,
     ) -> Option<()> {
-        let all = self.items(stages.clone().filter(|it| !it.0.is_null()), MAX_STAGES);
+        let all = self.items(stages.clone().filter(|field| !field.0.is_null()), MAX_STAGES);
         // Without stages, all clusters would get the version at once.
         if let Some(field) =
             stages.as_ref().or(on_failure.as_ref()).filter(|_| all.is_empty() && self.problems.is_empty())
@@ -45,7 +45,7 @@ impl Reader<'_> {
         Some(())
     }
 
-    fn stage(&mut self, whole: &Field<'_>, labels: Option<&Labels>) -> Option<()> {
+    fn stage(&mut self, whole: &FleetField<'_>, labels: Option<&Labels>) -> Option<()> {
         let known = self.problems.len();
         let [name, select, at_once, max_failures, soak, tests, approval, separate, checks] =
             self.fields(whole, KEYS)?;
@@ -67,8 +67,8 @@ impl Reader<'_> {
         if let Some(field) = separate.filter(|_| settings.separate_approver && !settings.approval) {
             self.refuse::<()>(&field, "`separateApprover` needs `approval: true`");
         }
-        let at_once = at_once.and_then(|it| self.amount(&it, 1)).unwrap_or(Amount::Percent(100));
-        let max_failures = max_failures.and_then(|it| self.amount(&it, 0)).unwrap_or(Amount::Number(0));
+        let at_once = at_once.and_then(|field| self.amount(&field, 1)).unwrap_or(Amount::Percent(100));
+        let max_failures = max_failures.and_then(|field| self.amount(&field, 0)).unwrap_or(Amount::Number(0));
         let members = self.members(whole, select.as_ref(), labels).unwrap_or_default();
         let checks = self.checks(checks, &members);
         self.fleet.stages.push(Stage { settings, at_once, max_failures, checks });
@@ -78,8 +78,8 @@ impl Reader<'_> {
     /// Gives the next stage the entries that it selects and no earlier stage has, and returns their positions.
     fn members(
         &mut self,
-        whole: &Field<'_>,
-        select: Option<&Field<'_>>,
+        whole: &FleetField<'_>,
+        select: Option<&FleetField<'_>>,
         labels: Option<&Labels>,
     ) -> Option<Vec<usize>> {
         let position = self.fleet.stages.len();
@@ -92,8 +92,8 @@ impl Reader<'_> {
         if selected.is_empty() { self.refuse(select.unwrap_or(whole), taken) } else { Some(selected) }
     }
 
-    fn amount(&mut self, field: &Field<'_>, least: u32) -> Option<Amount> {
-        Amount::parse(&scalar(field)).filter(|it| it.of(100) >= least).or_else(|| {
+    fn amount(&mut self, field: &FleetField<'_>, least: u32) -> Option<Amount> {
+        Amount::parse(&scalar(field)).filter(|amount| amount.of(100) >= least).or_else(|| {
             self.refuse(
                 field,
                 format!("`{}` must be a whole number from {least}, or a percentage from {least}% to 100%", field.1),
@@ -101,9 +101,9 @@ impl Reader<'_> {
         })
     }
 
-    fn flag(&mut self, field: Option<&Field<'_>>) -> bool {
-        field.and_then(
-            |it| if let Value::Bool(flag) = it.0.value { Some(flag) } else { self.wrong(it, "true or false") },
-        ) == Some(true)
+    fn flag(&mut self, field: Option<&FleetField<'_>>) -> bool {
+        field.and_then(|field| {
+            if let Value::Bool(flag) = field.0.value { Some(flag) } else { self.wrong(field, "true or false") }
+        }) == Some(true)
     }
 }

@@ -83,7 +83,12 @@ async fn log_until(wanted: &str, variables: &[(&'static str, &str)]) -> String {
 
 fn span_names(request: &Request<Bytes>) -> Vec<String> {
     let resources = ExportTraceServiceRequest::decode(request.body().clone()).unwrap().resource_spans;
-    resources.into_iter().flat_map(|it| it.scope_spans).flat_map(|it| it.spans).map(|span| span.name).collect()
+    resources
+        .into_iter()
+        .flat_map(|resource| resource.scope_spans)
+        .flat_map(|scope| scope.spans)
+        .map(|span| span.name)
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -41,7 +41,7 @@ pub(crate) struct Args {
     apps: Vec<String>,
     /// Only these contestants [default: all].
     #[arg(long, value_delimiter = ',')]
-    #[arg(value_parser = PossibleValuesParser::new(EVERYBODY.map(Contestant::name)).try_map(|it| it.parse::<Contestant>()))]
+    #[arg(value_parser = PossibleValuesParser::new(EVERYBODY.map(Contestant::name)).try_map(|name| name.parse::<Contestant>()))]
     only: Vec<Contestant>,
     /// Number of rounds. Each has one first and five unchanged deployments for each application and contestant.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
@@ -118,7 +118,8 @@ async fn turn(who: Contestant, application: &Application) -> anyhow::Result<Figu
     let run = async |mut command: Command| {
         // The user's own configuration has no effect.
         for (name, _) in std::env::vars_os() {
-            if ["XDG_", "HELM_", "KUBE", "SWITCHYARD_"].iter().any(|it| name.to_string_lossy().starts_with(it)) {
+            if ["XDG_", "HELM_", "KUBE", "SWITCHYARD_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix))
+            {
                 command.env_remove(name);
             }
         }
@@ -181,19 +182,20 @@ pub(super) async fn patches(cluster: &Cluster) -> anyhow::Result<f64> {
 
 /// Returns the table of an application, and the reasons of the peers that failed in a round.
 fn text(application: &str, samples: &[Sample]) -> String {
-    let of = |who| samples.iter().filter(move |it| it.application == application && it.who == who);
+    let of = |who| samples.iter().filter(move |sample| sample.application == application && sample.who == who);
     let figures = |who| {
-        of(who).filter_map(|it| match &it.outcome {
+        of(who).filter_map(|sample| match &sample.outcome {
             Outcome::Deployed(figures) => Some(figures),
             Outcome::Failed(_) => None,
         })
     };
     let medians = |who| {
-        let first = Spread::of(figures(who).map(|it| it.first_seconds))?;
-        let unchanged = Spread::of(figures(who).flat_map(|it| it.unchanged_seconds.iter().copied()))?;
+        let first = Spread::of(figures(who).map(|measured| measured.first_seconds))?;
+        let unchanged = Spread::of(figures(who).flat_map(|measured| measured.unchanged_seconds.iter().copied()))?;
         Some([first.median, unchanged.median])
     };
-    let objects = EVERYBODY.into_iter().flat_map(figures).next().map(|it| format!(", {} objects", it.objects));
+    let objects =
+        EVERYBODY.into_iter().flat_map(figures).next().map(|measured| format!(", {} objects", measured.objects));
     let title = format!("{application}{}", objects.unwrap_or_default());
     let mut table = Table::new(&[&title, "first s", "over ours", "unchanged s", "over ours", "PATCHes", "peak MB"]);
     let mut reasons = String::new();
@@ -204,8 +206,10 @@ fn text(application: &str, samples: &[Sample]) -> String {
                 let ratio = medians(Contestant::Switchyard).map(|ours| format!("{:.1}", seconds / ours[case]));
                 row.extend([format!("{seconds:.3}"), ratio.unwrap_or_else(|| "–".into())]);
             }
-            row.push(figures(who).map(|it| it.patches).fold(0.0, f64::max).to_string());
-            row.push((figures(who).map(|it| it.peak_bytes).max().unwrap_or_default() / 1_000_000).to_string());
+            row.push(figures(who).map(|measured| measured.patches).fold(0.0, f64::max).to_string());
+            row.push(
+                (figures(who).map(|measured| measured.peak_bytes).max().unwrap_or_default() / 1_000_000).to_string(),
+            );
         } else {
             row.extend(["fails", "–", "–", "–", "–", "–"].map(String::from));
         }

@@ -56,7 +56,7 @@ impl Trouble {
 pub(super) struct Seen(Vec<(Trouble, Vec<(f64, f64)>)>);
 
 /// Samples one run for each case.
-pub(super) async fn watch(floor: &Path) -> anyhow::Result<Seen> {
+pub(super) async fn watch(baseline: &Path) -> anyhow::Result<Seen> {
     let mut planner = Program::Planner.prepare().start().await?;
     let planner_pid = planner.process().id();
     let planner_url = planner.url();
@@ -71,7 +71,7 @@ pub(super) async fn watch(floor: &Path) -> anyhow::Result<Seen> {
         let kubeconfig = proxy.kubeconfig().to_string();
         let place = Place {
             clusters: vec![(cluster.name().to_owned(), folder.write("kubeconfig", &kubeconfig)?, kubeconfig)],
-            floor,
+            baseline,
             in_flight: IN_FLIGHT,
             tools: &tools,
             jaeger: None,
@@ -109,7 +109,7 @@ async fn one(trouble: Trouble, cluster: &Cluster, proxy: &Proxy, place: &Place<'
             }
         }
     }
-    entrant.leave().await;
+    entrant.stop().await;
     work.verify(&admin).await?;
     Ok(points)
 }

@@ -162,9 +162,9 @@ async fn succeeds(execution: Execution) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn unless_full(answer: Result<Execution, Status>) -> Result<Option<Execution>, Status> {
-    match answer {
+fn unless_full(response: Result<Execution, Status>) -> Result<Option<Execution>, Status> {
+    match response {
         Err(status) if reason_of(&status) == Some(Reason::TooManyRuns) => Ok(None),
-        answer => answer.map(Some),
+        response => response.map(Some),
     }
 }

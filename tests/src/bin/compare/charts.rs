@@ -49,7 +49,8 @@ pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
             }
         }
         let [ours, helm] = times;
-        let median = |times: Vec<f64>| Spread::of(times).map(|it| format!("{:.3}", it.median)).unwrap_or_default();
+        let median =
+            |times: Vec<f64>| Spread::of(times).map(|spread| format!("{:.3}", spread.median)).unwrap_or_default();
         let medians = [ours.install, helm.install, ours.unchanged, helm.unchanged, ours.template].map(median);
         let name = chart.file_name().unwrap_or_default().display().to_string();
         table.row([name].into_iter().chain(medians).chain([ours.patches.to_string()]));

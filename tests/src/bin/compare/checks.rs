@@ -139,7 +139,7 @@ fn prometheus(queries: Arc<Queries>) -> anyhow::Result<SocketAddr> {
         r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[1,"0.5"]}]}}"#;
     let serve = move |stream| {
         let queries = queries.clone();
-        let answer = service_fn(move |_| {
+        let handler = service_fn(move |_| {
             let queries = queries.clone();
             async move {
                 queries.all.fetch_add(1, Relaxed);
@@ -151,7 +151,7 @@ fn prometheus(queries: Arc<Queries>) -> anyhow::Result<SocketAddr> {
         });
         async move {
             // The client may leave at any time.
-            http1::Builder::new().serve_connection(TokioIo::new(stream), answer).await.ok();
+            http1::Builder::new().serve_connection(TokioIo::new(stream), handler).await.ok();
         }
     };
     listen(serve).context("failed to start the stub of Prometheus")

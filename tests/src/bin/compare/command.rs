@@ -50,7 +50,7 @@ pub(super) async fn measure(rounds: usize) -> anyhow::Result<String> {
     }
     let mut table = Table::new(&["one object", "switchyard ms", "kubectl ms", "kubectl's time over ours"]);
     for ((case, _), [ours, theirs]) in CASES.iter().zip(times) {
-        let median = |times: Vec<f64>| Spread::of(times).map(|it| it.median).context("--rounds is 0");
+        let median = |times: Vec<f64>| Spread::of(times).map(|spread| spread.median).context("--rounds is 0");
         let ours = median(ours)?;
         let theirs = median(theirs)?;
         table.row([(*case).to_owned(), format!("{ours:.0}"), format!("{theirs:.0}"), format!("{:.2}", theirs / ours)]);

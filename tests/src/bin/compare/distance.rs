@@ -33,12 +33,12 @@ struct Row {
     /// Best bound of the floor.
     bound: usize,
     /// Times of the floor and of Switchyard in each round, for one component and for all.
-    floor: Vec<[f64; 2]>,
+    baseline: Vec<[f64; 2]>,
     switchyard: Vec<[f64; 2]>,
 }
 
 /// Measures everything and returns it as a table.
-pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<String> {
+pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<String> {
     let mut planner = Program::Planner.prepare().start().await?;
     let planner_pid = planner.process().id();
     let planner_url = planner.url();
@@ -61,7 +61,7 @@ pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<Strin
             };
             let mut place = Place {
                 clusters: vec![(server.to_owned(), folder.write("kubeconfig", &kubeconfig)?, kubeconfig)],
-                floor,
+                baseline,
                 in_flight: BOUNDS[0],
                 tools: &tools,
                 jaeger: None,
@@ -81,9 +81,9 @@ pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<Strin
                 }
             }
             place.in_flight = bound;
-            let mut row = Row { server, away, bound, floor: Vec::new(), switchyard: Vec::new() };
+            let mut row = Row { server, away, bound, baseline: Vec::new(), switchyard: Vec::new() };
             for round in 0..rounds {
-                let both = [(Contestant::Floor, &mut row.floor), (Contestant::Switchyard, &mut row.switchyard)];
+                let both = [(Contestant::Floor, &mut row.baseline), (Contestant::Switchyard, &mut row.switchyard)];
                 for (who, times) in super::scaling::turned(both, round) {
                     let one = time(who, 1, cluster, &place, "one").await?;
                     let all = time(who, COMPONENTS, cluster, &place, "all").await?;
@@ -114,7 +114,7 @@ async fn time(
     }
     let mut entrant = Entrant::enter(who, place).await?;
     let spent = entrant.apply(&work, place, false).await.with_context(|| format!("{who} failed"))?;
-    entrant.leave().await;
+    entrant.stop().await;
     if let Some(cluster) = cluster {
         let admin = cluster.client().await?;
         work.verify(&admin).await?;
@@ -135,21 +135,22 @@ fn text(rows: &[Row], rounds: usize) -> String {
         "of floor",
         "without what one takes",
     ]);
-    for Row { server, away, bound, floor, switchyard } in rows {
+    for Row { server, away, bound, baseline, switchyard } in rows {
         let time = |times: &[[f64; 2]], index: usize| {
-            Spread::of(times.iter().map(|it| it[index])).map_or("–".to_owned(), |it| format!("{:.2}", it.median))
+            Spread::of(times.iter().map(|pair| pair[index]))
+                .map_or("–".to_owned(), |spread| format!("{:.2}", spread.median))
         };
         let ratio = |figure: fn(&[f64; 2]) -> f64| {
-            let ratios = floor.iter().zip(switchyard).map(|(floor, ours)| figure(floor) / figure(ours));
-            Spread::of(ratios).map_or("–".to_owned(), |it| format!("{:.2}", it.median))
+            let ratios = baseline.iter().zip(switchyard).map(|(baseline, ours)| figure(baseline) / figure(ours));
+            Spread::of(ratios).map_or("–".to_owned(), |spread| format!("{:.2}", spread.median))
         };
         table.row([
             (*server).to_owned(),
             away.to_string(),
             bound.to_string(),
-            time(floor, 0),
+            time(baseline, 0),
             time(switchyard, 0),
-            time(floor, 1),
+            time(baseline, 1),
             time(switchyard, 1),
             ratio(|[_, all]| *all),
             ratio(|[one, all]| all - one),

@@ -29,7 +29,7 @@ pub(super) struct Place<'a> {
     /// Name, kubeconfig file and kubeconfig text of each cluster.
     pub(super) clusters: Vec<(String, PathBuf, String)>,
     /// Path of the floor's program.
-    pub(super) floor: &'a Path,
+    pub(super) baseline: &'a Path,
     /// Number of writes that the floor has in flight on each cluster.
     pub(super) in_flight: usize,
     /// Third-party programs.
@@ -123,7 +123,7 @@ impl Entrant {
     }
 
     /// Stops the executor, if there is one.
-    pub(super) async fn leave(self) {
+    pub(super) async fn stop(self) {
         if let Self::Switchyard(services) = self {
             services.executor.stop().await;
         }
@@ -212,7 +212,7 @@ fn command(who: Contestant, work: &Work, place: &Place<'_>, again: bool) -> anyh
     let home = place.folder.path().join("home");
     let mut command = match who {
         Contestant::Floor => {
-            let mut command = Command::new(place.floor);
+            let mut command = Command::new(place.baseline);
             command.arg(&objects).arg(place.in_flight.to_string()).args(place.clusters.iter().map(|(_, file, _)| file));
             command
         }
@@ -330,7 +330,7 @@ async fn deploy(client: &Client, work: &Work, place: &Place<'_>, again: bool) ->
                     clusters.insert(name, phases.last);
                 }
             }
-            Some(Event::Summary(it)) if it.complete => summary = Some(it),
+            Some(Event::Summary(run_summary)) if run_summary.complete => summary = Some(run_summary),
             _ => {}
         }
     }

@@ -89,7 +89,7 @@ pub(super) async fn measure(&Args { runs, rounds }: &Args) -> anyhow::Result<Str
                     let listed = executor.list_runs(request.clone()).await?.into_inner().runs.len();
                     times[who].push(start.elapsed().as_secs_f64() * 1e3);
                     ensure!(
-                        expected.is_none_or(|it| it == listed),
+                        expected.is_none_or(|count| count == listed),
                         "{store}, {name}, {filter}: {listed} runs are listed"
                     );
                 }
@@ -133,7 +133,7 @@ impl Bench {
             copy("runs", "number", &format!("id, {same}"), &format!("'x' || (n % 16) || '-' || n || '.', {same}"));
         sql.extend(
             [("run_infos", "info"), ("run_filters", "digest"), ("run_contexts", "context")]
-                .map(|(table, it)| copy(table, "run", it, it)),
+                .map(|(table, column)| copy(table, "run", column, column)),
         );
         if let Some(file) = url.strip_prefix("sqlite://") {
             rusqlite::Connection::open(file)?.execute_batch(&sql)?;

@@ -239,35 +239,35 @@ async fn run(args: Args) -> anyhow::Result<()> {
         println!("{text}");
         return Ok(fs::write(out.join("store.md"), text)?);
     }
-    let floor = programs::floor().await?;
+    let baseline = programs::baseline().await?;
     let wanted = |part| args.parts.is_empty() || args.parts.contains(&part);
     if wanted(Part::Rates) {
-        rates(&args, &floor, &out).await?;
+        rates(&args, &baseline, &out).await?;
     }
     if wanted(Part::Scaling) {
-        let figures = scaling::measure(args.rounds, &floor).await?;
+        let figures = scaling::measure(args.rounds, &baseline).await?;
         let text = figures.text();
         println!("{text}");
         fs::write(out.join("scaling.md"), text)?;
         fs::write(out.join("scaling.svg"), figures.chart())?;
     }
     if wanted(Part::Bound) {
-        fs::write(out.join("bound.svg"), bound::watch(&floor).await?.chart())?;
+        fs::write(out.join("bound.svg"), bound::watch(&baseline).await?.chart())?;
     }
     if wanted(Part::Redeploy) {
         for &objects in &args.objects {
-            let text = redeploy::measure(objects, args.rounds, &floor).await?;
+            let text = redeploy::measure(objects, args.rounds, &baseline).await?;
             println!("{text}");
             fs::write(out.join(format!("redeploy-{objects}.md")), text)?;
         }
     }
     if wanted(Part::Width) {
-        let text = width::measure(args.rounds, &floor).await?;
+        let text = width::measure(args.rounds, &baseline).await?;
         println!("{text}");
         fs::write(out.join("width.md"), text)?;
     }
     if wanted(Part::Distance) {
-        let text = distance::measure(args.rounds, &floor).await?;
+        let text = distance::measure(args.rounds, &baseline).await?;
         println!("{text}");
         fs::write(out.join("distance.md"), text)?;
     }
@@ -280,13 +280,13 @@ async fn run(args: Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn rates(args: &Args, floor: &Path, out: &Path) -> anyhow::Result<()> {
+async fn rates(args: &Args, baseline: &Path, out: &Path) -> anyhow::Result<()> {
     let Args { objects, rounds, only, .. } = args;
     let everybody: Vec<_> = Contestant::ALL.into_iter().filter(|who| only.is_empty() || only.contains(who)).collect();
     let (everybody, missing) = with_tools(everybody).await;
     let mut samples = Samples::default();
     for &objects in objects {
-        let series = series(&everybody, objects, *rounds, floor, &mut samples, out);
+        let series = series(&everybody, objects, *rounds, baseline, &mut samples, out);
         series.await.with_context(|| format!("with {objects} objects"))?;
     }
     write_rates(&samples, objects, &missing, out)
@@ -323,7 +323,7 @@ async fn series(
     everybody: &[Contestant],
     objects: usize,
     rounds: usize,
-    floor: &Path,
+    baseline: &Path,
     samples: &mut Samples,
     out: &Path,
 ) -> anyhow::Result<()> {
@@ -342,7 +342,7 @@ async fn series(
     let planner_url = planner.url();
     let place = Place {
         clusters: vec![(cluster.name().to_owned(), folder.write("kubeconfig", &kubeconfig)?, kubeconfig)],
-        floor,
+        baseline,
         in_flight: IN_FLIGHT,
         tools: &tools,
         jaeger: jaeger.as_ref(),
@@ -397,7 +397,7 @@ async fn series(
                     phases: spent.phases,
                 });
             }
-            entrant.leave().await;
+            entrant.stop().await;
             work.clear(&admin).await?;
             // Written after each contestant, so that an error loses no samples.
             fs::write(out.join("rates.json"), serde_json::to_vec_pretty(samples)?)?;

@@ -122,7 +122,7 @@ pub(super) fn relay(target: SocketAddr, away: Duration) -> anyhow::Result<Socket
         sleep(away).await;
         let Ok(target) = TcpStream::connect(target).await else { return };
         target.set_nodelay(true).ok();
-        let (mut requests, mut answers) = stream.into_split();
+        let (mut requests, mut responses) = stream.into_split();
         let (mut back, mut on) = target.into_split();
         let (sender, mut under_way) = mpsc::unbounded_channel::<(Instant, Bytes)>();
         let leave = async move {
@@ -141,7 +141,7 @@ pub(super) fn relay(target: SocketAddr, away: Duration) -> anyhow::Result<Socket
             on.shutdown().await.ok();
         };
         let returned = async move {
-            copy(&mut back, &mut answers).await.ok();
+            copy(&mut back, &mut responses).await.ok();
         };
         tokio::join!(leave, arrive, returned);
     })
@@ -185,8 +185,8 @@ async fn respond(request: Request<Incoming>, kept: Option<Kept>) -> Result<Respo
     let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     // The first segment is the cluster's name.
     let (cluster, path) = head.uri.path().trim_start_matches('/').split_once('/').unwrap_or_default();
-    let of_kept = kept.and_then(|kept| answer_from(&kept, cluster, path, &head, &body));
-    let (status, body) = of_kept.unwrap_or_else(|| answer(&head.method, path, &body));
+    let of_kept = kept.and_then(|kept| respond_from(&kept, cluster, path, &head, &body));
+    let (status, body) = of_kept.unwrap_or_else(|| response_to(&head.method, path, &body));
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
@@ -194,7 +194,7 @@ async fn respond(request: Request<Incoming>, kept: Option<Kept>) -> Result<Respo
 }
 
 /// Keeps a ConfigMap or pod that is applied, or lists these. Returns `None` for any other request.
-fn answer_from(
+fn respond_from(
     kept: &Kept,
     cluster: &str,
     path: &str,
@@ -232,7 +232,7 @@ fn as_created(applied: &[u8]) -> String {
     String::from_utf8_lossy(applied).replacen(r#""metadata":{"#, &metadata, 1)
 }
 
-fn answer(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Bytes) {
+fn response_to(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Bytes) {
     let is_write = *method == Method::PATCH;
     if is_write && path.contains("/configmaps/") {
         return (StatusCode::CREATED, as_created(body).into());
@@ -281,9 +281,12 @@ fn lease(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Value) {
         }
         _ => {
             let holder = sent.as_array().and_then(|changes| {
-                changes.iter().find(|it| it["op"] == "test" && it["path"] == "/spec/holderIdentity").cloned()
+                changes
+                    .iter()
+                    .find(|change| change["op"] == "test" && change["path"] == "/spec/holderIdentity")
+                    .cloned()
             });
-            let holder = holder.map_or(Value::Null, |mut it| it["value"].take());
+            let holder = holder.map_or(Value::Null, |mut change| change["value"].take());
             let metadata = json!({"name": "lease", "uid": "lease", "resourceVersion": "1"});
             (StatusCode::OK, json!({"kind": "Lease", "metadata": metadata, "spec": {"holderIdentity": holder}}))
         }
@@ -302,10 +305,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn applied_object_is_answered_with_an_identity() {
+    fn response_to_an_applied_object_has_an_identity() {
         let sent =
             br#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a"},"data":{"text":"\"metadata\":{"}}"#;
-        let (status, body) = answer(&Method::PATCH, "api/v1/namespaces/x/configmaps/a", sent);
+        let (status, body) = response_to(&Method::PATCH, "api/v1/namespaces/x/configmaps/a", sent);
         let object: Value = serde_json::from_slice(&body).unwrap();
         assert_eq!((status, &object["metadata"]["name"]), (StatusCode::CREATED, &json!("a")));
         assert!(object["metadata"]["uid"].is_string());

@@ -98,7 +98,8 @@ impl Bench {
                 times[who].push(self.run(&line, deploys.then_some(&args.application)).await?.0);
             }
         }
-        let [one, other] = times.map(|times| Spread::of(times).map(|it| it.median).context("there are no rounds"));
+        let [one, other] =
+            times.map(|times| Spread::of(times).map(|spread| spread.median).context("there are no rounds"));
         Ok([one?, other?])
     }
 }

@@ -38,8 +38,8 @@ enum Act {
     Unchanged,
     OneChanged,
     NewVersion,
-    RehearseUnchanged,
-    RehearseAllChanged,
+    DryRunUnchanged,
+    DryRunAllChanged,
     AllChanged,
     /// After one object was changed by hand.
     Compare,
@@ -52,8 +52,8 @@ impl Act {
         Self::Unchanged,
         Self::OneChanged,
         Self::NewVersion,
-        Self::RehearseUnchanged,
-        Self::RehearseAllChanged,
+        Self::DryRunUnchanged,
+        Self::DryRunAllChanged,
         Self::AllChanged,
         Self::Compare,
         Self::Undeploy,
@@ -65,8 +65,8 @@ impl Act {
             Self::Unchanged => "again, unchanged",
             Self::OneChanged => "one changed",
             Self::NewVersion => "new version without a change",
-            Self::RehearseUnchanged => "dry run, unchanged",
-            Self::RehearseAllChanged => "dry run, all changed",
+            Self::DryRunUnchanged => "dry run, unchanged",
+            Self::DryRunAllChanged => "dry run, all changed",
             Self::AllChanged => "all changed",
             Self::Compare => "Compare, one changed by kubectl",
             Self::Undeploy => "undeploy",
@@ -75,7 +75,7 @@ impl Act {
 
     /// Returns how often it is done in a round.
     fn repeats(self) -> usize {
-        if matches!(self, Self::Unchanged | Self::RehearseUnchanged) { REPEATS } else { 1 }
+        if matches!(self, Self::Unchanged | Self::DryRunUnchanged) { REPEATS } else { 1 }
     }
 
     /// Returns the request for the planner. Designs keep the changes of earlier acts.
@@ -85,7 +85,7 @@ impl Act {
         let components = design["components"].as_array_mut().context("the design has no components")?;
         let is_after = |act: Self| self as usize >= act as usize;
         let changed = match self {
-            Self::RehearseAllChanged | Self::AllChanged | Self::Compare | Self::Undeploy => components.len(),
+            Self::DryRunAllChanged | Self::AllChanged | Self::Compare | Self::Undeploy => components.len(),
             _ if is_after(Self::OneChanged) => 1,
             _ => 0,
         };
@@ -96,7 +96,7 @@ impl Act {
             design["version"] = "0.0.2".into();
         }
         let mut request = client::deploy(design.to_string(), &[cluster]);
-        request.dry_run = matches!(self, Self::RehearseUnchanged | Self::RehearseAllChanged);
+        request.dry_run = matches!(self, Self::DryRunUnchanged | Self::DryRunAllChanged);
         if self == Self::Undeploy {
             request.operation = v1::Operation::Undeploy.into();
         }
@@ -107,9 +107,9 @@ impl Act {
     fn expected(self, objects: usize) -> (v1::Change, usize) {
         match self {
             Self::Create => (v1::Change::Created, objects),
-            Self::Unchanged | Self::NewVersion | Self::RehearseUnchanged => (v1::Change::Unchanged, objects),
+            Self::Unchanged | Self::NewVersion | Self::DryRunUnchanged => (v1::Change::Unchanged, objects),
             Self::OneChanged => (v1::Change::Configured, 1),
-            Self::RehearseAllChanged => (v1::Change::Configured, objects - 1),
+            Self::DryRunAllChanged => (v1::Change::Configured, objects - 1),
             Self::AllChanged => (v1::Change::Configured, objects - 1),
             // All but one are as requested.
             Self::Compare => (v1::Change::Unchanged, objects - 1),
@@ -123,7 +123,7 @@ impl Act {
 struct Done {
     seconds: f64,
     /// Time of the floor in the same round.
-    floor: f64,
+    baseline: f64,
     /// Time of a deployment without a change in the same round.
     unchanged: f64,
     requests: [u64; VERBS.len()],
@@ -132,7 +132,7 @@ struct Done {
 }
 
 /// Measures everything with this number of objects and returns it as a table.
-pub(super) async fn measure(objects: usize, rounds: usize, floor: &Path) -> anyhow::Result<String> {
+pub(super) async fn measure(objects: usize, rounds: usize, baseline: &Path) -> anyhow::Result<String> {
     let mut planner = Program::Planner.prepare().start().await?;
     let planner_pid = planner.process().id();
     let planner_url = planner.url();
@@ -144,7 +144,7 @@ pub(super) async fn measure(objects: usize, rounds: usize, floor: &Path) -> anyh
     let kubeconfig = cluster.kubeconfig_admin().to_string();
     let place = Place {
         clusters: vec![(cluster.name().to_owned(), folder.write("kubeconfig", &kubeconfig)?, kubeconfig.clone())],
-        floor,
+        baseline,
         in_flight: IN_FLIGHT,
         tools: &tools,
         jaeger: None,
@@ -158,8 +158,8 @@ pub(super) async fn measure(objects: usize, rounds: usize, floor: &Path) -> anyh
         work.prepare(&admin).await?;
         let mut entrant = Entrant::enter(Contestant::Floor, &place).await?;
         entrant.apply(&work, &place, false).await?;
-        let mut floor = Vec::new();
-        let work_of_floor = work;
+        let mut baseline = Vec::new();
+        let work_of_baseline = work;
 
         let work = Work { namespace: format!("redeploy-{round}"), objects, shape: Shape::Flat };
         work.prepare(&admin).await?;
@@ -170,7 +170,7 @@ pub(super) async fn measure(objects: usize, rounds: usize, floor: &Path) -> anyh
         for act in Act::ALL {
             // Beside each other, since the machine's speed changes.
             cluster.collect_garbage().await?;
-            floor.push(entrant.apply(&work_of_floor, &place, true).await?.seconds);
+            baseline.push(entrant.apply(&work_of_baseline, &place, true).await?.seconds);
             for _ in 0..act.repeats() {
                 cluster.collect_garbage().await?;
                 let before = requests(&cluster.metrics().await?);
@@ -182,16 +182,16 @@ pub(super) async fn measure(objects: usize, rounds: usize, floor: &Path) -> anyh
                 in_round.push((act, Done { seconds, requests, peak: usage::peak(pid), ..Done::default() }));
             }
         }
-        let median = |times: Vec<f64>| Spread::of(times).map_or(0.0, |it| it.median);
-        let unchanged = in_round.iter().filter(|(act, _)| *act == Act::Unchanged).map(|(_, it)| it.seconds);
+        let median = |times: Vec<f64>| Spread::of(times).map_or(0.0, |spread| spread.median);
+        let unchanged = in_round.iter().filter(|(act, _)| *act == Act::Unchanged).map(|(_, measured)| measured.seconds);
         let unchanged = median(unchanged.collect());
-        let floor = median(floor);
-        for (act, it) in in_round {
-            done[act as usize].push(Done { floor, unchanged, ..it });
+        let baseline = median(baseline);
+        for (act, measured) in in_round {
+            done[act as usize].push(Done { baseline, unchanged, ..measured });
         }
         executor.stop().await;
-        entrant.leave().await;
-        work_of_floor.clear(&admin).await?;
+        entrant.stop().await;
+        work_of_baseline.clear(&admin).await?;
     }
     planner.stop().await;
     Ok(text(&done, objects, rounds))
@@ -216,7 +216,7 @@ impl Act {
         let seconds = began.elapsed().as_secs_f64();
         ensure!(outcome.verdict() == verdict, "the run ended otherwise: {:?}", outcome.summary.counts);
         let (change, expected) = self.expected(work.objects);
-        let number = outcome.targets().filter(|it| it.change() == change).count();
+        let number = outcome.targets().filter(|target| target.change() == change).count();
         ensure!(number == expected, "{change:?}: {number} objects instead of {expected}");
         Ok(seconds)
     }
@@ -251,19 +251,22 @@ fn text(done: &[Vec<Done>], objects: usize, rounds: usize) -> String {
     ]);
     for (act, done) in Act::ALL.into_iter().zip(done) {
         let spread = |figure: fn(&Done) -> f64| Spread::of(done.iter().map(figure));
-        let median = |figure| spread(figure).map_or(0.0, |it| it.median);
-        let times = spread(|it| it.seconds * 1e3);
+        let median = |figure| spread(figure).map_or(0.0, |spread| spread.median);
+        let times = spread(|measured| measured.seconds * 1e3);
         let mut row = vec![
             act.label().to_owned(),
-            times.map_or("–".to_owned(), |it| format!("{:.0} · {:.0} · {:.0}", it.least, it.median, it.most)),
-            format!("{:.2}", median(|it| it.floor / it.seconds)),
-            format!("{:.2}", median(|it| it.seconds / it.unchanged)),
+            times.map_or("–".to_owned(), |spread| {
+                format!("{:.0} · {:.0} · {:.0}", spread.least, spread.median, spread.most)
+            }),
+            format!("{:.2}", median(|measured| measured.baseline / measured.seconds)),
+            format!("{:.2}", median(|measured| measured.seconds / measured.unchanged)),
         ];
         // Equal in all rounds, unless a list was repeated.
         row.extend(
-            (0..VERBS.len()).map(|verb| done.iter().map(|it| it.requests[verb]).max().unwrap_or_default().to_string()),
+            (0..VERBS.len())
+                .map(|verb| done.iter().map(|measured| measured.requests[verb]).max().unwrap_or_default().to_string()),
         );
-        row.push(format!("{:.0}", median(|it| it.peak as f64 / 1e6)));
+        row.push(format!("{:.0}", median(|measured| measured.peak as f64 / 1e6)));
         table.row(row);
     }
     let mut out = String::new();

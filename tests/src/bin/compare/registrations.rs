@@ -63,7 +63,7 @@ pub(super) async fn measure() -> anyhow::Result<String> {
             times.len().to_string(),
         ];
         let slowest = times.iter().copied().fold(0.0, f64::max);
-        table.row(counts.into_iter().chain([median(times)?, slowest].map(|it| format!("{it:.1}"))));
+        table.row(counts.into_iter().chain([median(times)?, slowest].map(|time| format!("{time:.1}"))));
     }
     Ok(table.markdown())
 }

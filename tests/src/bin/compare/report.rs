@@ -50,7 +50,7 @@ fn table(samples: &Samples, objects: usize) -> Table {
         let rate = |again| spread(again, |sample| sample.rate);
         let (Some(create), Some(re_apply)) = (rate(false), rate(true)) else { continue };
         let three = |Spread { least, median, most }| format!("{least:.0} · {median:.0} · {most:.0}");
-        let of_floor = |again| match samples.ratio(who, Contestant::Floor, objects, again) {
+        let of_baseline = |again| match samples.ratio(who, Contestant::Floor, objects, again) {
             Some(ratio) => format!("{ratio:.2}"),
             None => "–".to_owned(),
         };
@@ -63,13 +63,14 @@ fn table(samples: &Samples, objects: usize) -> Table {
             "0 / 0" => both(|sample| sample.client, 0),
             _ => format!("{} + planner {planner}", both(|sample| sample.client, 0)),
         };
-        let peak = [false, true].iter().filter_map(|&again| spread(again, |sample| sample.peak)).map(|it| it.most);
+        let peak =
+            [false, true].iter().filter_map(|&again| spread(again, |sample| sample.peak)).map(|spread| spread.most);
         table.row([
             who.label().to_owned(),
             three(create),
-            of_floor(false),
+            of_baseline(false),
             three(re_apply),
-            of_floor(true),
+            of_baseline(true),
             both(|sample| sample.requests, 2),
             client,
             both(|sample| sample.server, 0),
@@ -87,10 +88,11 @@ fn phases(samples: &Samples, objects: usize) -> String {
     for (again, what) in [(false, "create"), (true, "again")] {
         let of = || samples.of(Contestant::Switchyard, objects, again);
         let median = |figure: fn(&Sample) -> f64| Spread::of(of().map(figure)).map_or(0.0, |spread| spread.median);
-        let phases: Vec<Phases> = of().filter_map(|it| it.phases).collect();
+        let phases: Vec<Phases> = of().filter_map(|sample| sample.phases).collect();
         let Some(phases) = Phases::medians(&phases) else { continue };
-        let summary = objects as f64 / median(|it| it.rate) * 1e3;
-        let figures = phases.into_iter().chain([summary, median(|it| it.caller)]).map(|figure| format!("{figure:.0}"));
+        let summary = objects as f64 / median(|sample| sample.rate) * 1e3;
+        let figures =
+            phases.into_iter().chain([summary, median(|sample| sample.caller)]).map(|figure| format!("{figure:.0}"));
         table.row(std::iter::once(what.to_owned()).chain(figures));
         took_part = true;
     }

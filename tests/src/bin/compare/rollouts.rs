@@ -79,7 +79,7 @@ pub(super) async fn measure(&Args { clusters, objects, waiting }: &Args) -> anyh
         "runs by executor",
         "peak MB",
     ]);
-    let runs = || fleet.members().map(|it| it.log().matches("\"run started\"").count()).collect::<Vec<_>>();
+    let runs = || fleet.members().map(|member| member.log().matches("\"run started\"").count()).collect::<Vec<_>>();
     let plain = Some(v1::OnFailure::Continue);
     let atomic = Some(v1::OnFailure::RollBack);
     for (name, clusters, single) in [
@@ -110,13 +110,13 @@ pub(super) async fn measure(&Args { clusters, objects, waiting }: &Args) -> anyh
 impl Bench {
     /// Returns the request for a new deployment, and the access to its clusters.
     fn request(&self, (clusters, objects): (u16, u16)) -> (v1::PlanRequest, Vec<v1::ClusterAccess>) {
-        let object = |it| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{it}")}, "data": {"text": "a"}});
-        let manifests: String = (0..objects).map(|it| format!("---\n{}\n", object(it))).collect();
+        let object = |number| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{number}")}, "data": {"text": "a"}});
+        let manifests: String = (0..objects).map(|number| format!("---\n{}\n", object(number))).collect();
         let name = uuid::Uuid::new_v4().to_string();
         let clusters = Vec::from_iter((0..clusters).map(|number| format!("c{number}")));
         let access = clusters
             .iter()
-            .map(|it| client::kubeconfig(it, self.servers.kubeconfig(it, self.servers.address())))
+            .map(|cluster| client::kubeconfig(cluster, self.servers.kubeconfig(cluster, self.servers.address())))
             .collect();
         (v1::PlanRequest { name, clusters, ..client::deploy(manifests, &[]) }, access)
     }
@@ -148,13 +148,17 @@ impl Bench {
         let mut rollout = Rollout::start(&self.client, parts).await?;
         let state = rollout.rest().await?;
         ensure!(
-            state.rollout.is_some_and(|it| it.state() == wanted),
+            state.rollout.is_some_and(|info| info.state() == wanted),
             "the rollout has failed: {:?}",
-            state.clusters.iter().find(|it| it.failed)
+            state.clusters.iter().find(|cluster| cluster.failed)
         );
-        let is_checked = |it: &&v1::WatchRolloutResponse| matches!(&it.event, Some(Event::Rollout(it)) if it.state() != RolloutState::Checking);
-        let checked =
-            rollout.events.iter().find(is_checked).and_then(|it| it.time).context("the dry runs have no end")?;
+        let is_checked = |response: &&v1::WatchRolloutResponse| matches!(&response.event, Some(Event::Rollout(info)) if info.state() != RolloutState::Checking);
+        let checked = rollout
+            .events
+            .iter()
+            .find(is_checked)
+            .and_then(|response| response.time)
+            .context("the dry runs have no end")?;
         Ok([began.elapsed(), SystemTime::try_from(checked)?.elapsed()?])
     }
 }

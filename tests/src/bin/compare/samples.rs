@@ -57,7 +57,12 @@ impl Phases {
     /// Returns the median of each of the four in milliseconds, or `None` if `all` is empty.
     pub(crate) fn medians(all: &[Self]) -> Option<[f64; 4]> {
         let median = |figure: fn(&Self) -> f64| Some(Spread::of(all.iter().map(figure))?.median * 1e3);
-        Some([median(|it| it.planned)?, median(|it| it.started)?, median(|it| it.first)?, median(|it| it.last)?])
+        Some([
+            median(|phases| phases.planned)?,
+            median(|phases| phases.started)?,
+            median(|phases| phases.first)?,
+            median(|phases| phases.last)?,
+        ])
     }
 }
 
@@ -92,7 +97,7 @@ pub(crate) struct Samples(pub Vec<Sample>);
 impl Samples {
     /// Returns the samples of one contestant.
     pub(crate) fn of(&self, who: Contestant, objects: usize, again: bool) -> impl Iterator<Item = &Sample> {
-        self.0.iter().filter(move |it| it.who == who && it.objects == objects && it.again == again)
+        self.0.iter().filter(move |sample| sample.who == who && sample.objects == objects && sample.again == again)
     }
 
     /// Returns the spread of one figure.
@@ -156,8 +161,8 @@ mod tests {
         let rates = [(0, 1000.0, 900.0), (1, 500.0, 450.0), (2, 250.0, 225.0)];
         let mut samples: Vec<_> = rates
             .into_iter()
-            .flat_map(|(round, floor, ours)| {
-                [sample(Contestant::Floor, round, floor), sample(Contestant::Switchyard, round, ours)]
+            .flat_map(|(round, baseline, ours)| {
+                [sample(Contestant::Floor, round, baseline), sample(Contestant::Switchyard, round, ours)]
             })
             .collect();
         samples.push(sample(Contestant::Switchyard, 3, 1.0));

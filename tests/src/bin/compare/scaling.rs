@@ -71,7 +71,7 @@ pub(super) struct Figures {
 
 /// Environment of the runs.
 struct Ground<'a> {
-    floor: &'a Path,
+    baseline: &'a Path,
     planner: Running,
     planner_url: String,
     planner_pid: u32,
@@ -81,13 +81,13 @@ struct Ground<'a> {
 }
 
 /// Measures everything in this number of rounds.
-pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<Figures> {
+pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<Figures> {
     let mut planner = Program::Planner.prepare().start().await?;
     let planner_url = planner.url();
     let planner_pid = planner.process().id();
     let tools = Toolbox::pinned(&[Tool::Jaeger]).await?;
     let jaeger = Jaeger::start().await?;
-    let ground = Ground { floor, planner, planner_url, planner_pid, tools, jaeger, folder: Folder::new("scaling")? };
+    let ground = Ground { baseline, planner, planner_url, planner_pid, tools, jaeger, folder: Folder::new("scaling")? };
     let mut figures = Figures { rounds, ..Figures::default() };
     eprintln!("measuring time by number of components ...");
     ground.components(&mut figures).await.context("by number of components")?;
@@ -137,7 +137,7 @@ impl Ground<'_> {
             work.prepare(&admin).await?;
             let mut entrant = Entrant::enter(Contestant::Switchyard, &place).await?;
             figures.peaks[1].push(entrant.apply_unread(&work, &place).await? as f64);
-            entrant.leave().await;
+            entrant.stop().await;
             work.verify(&admin).await?;
             work.clear(&admin).await?;
             figures.manifests = work.lines().len();
@@ -182,7 +182,7 @@ impl Ground<'_> {
                 let spent = self.run(Contestant::Switchyard, &work, &all[..known.len()], known, 0).await?;
                 let ended = |cluster: &&Cluster| spent.clusters.get(cluster.name()).copied();
                 figures.fast[index].push(all[..FAST].iter().filter_map(ended).fold(0.0, f64::max));
-                figures.fast_began[index].extend(spent.phases.map(|it| it.started));
+                figures.fast_began[index].extend(spent.phases.map(|phases| phases.started));
                 figures.slow.extend(ended(&all[FAST]).filter(|_| is_slow));
             }
             eprintln!("round {}: slow cluster beside fast ones: done", round + 1);
@@ -216,7 +216,7 @@ impl Ground<'_> {
             eprintln!("round {}: unchanged on {number} clusters: {:.3} s, {busy:.3} s busy", round + 1, spent.seconds);
             figures.unchanged.entry(number).or_default().push([spent.seconds, busy]);
         }
-        entrant.leave().await;
+        entrant.stop().await;
         for cluster in clusters {
             work.clear(&cluster.client().await?).await?;
         }
@@ -231,7 +231,7 @@ impl Ground<'_> {
     fn place(&self, known: &[(String, std::path::PathBuf, String)], in_flight: usize) -> Place<'_> {
         Place {
             clusters: known.to_vec(),
-            floor: self.floor,
+            baseline: self.baseline,
             in_flight,
             tools: &self.tools,
             jaeger: Some(&self.jaeger),
@@ -260,7 +260,7 @@ impl Ground<'_> {
         }
         let mut entrant = Entrant::enter(who, &place).await?;
         let spent = entrant.apply(work, &place, false).await.with_context(|| format!("{who} failed"))?;
-        entrant.leave().await;
+        entrant.stop().await;
         for admin in &admins {
             work.verify(admin).await?;
             work.clear(admin).await?;
@@ -280,9 +280,9 @@ impl Figures {
             let spread = |name| Spread::of(self.components.get(&(name, objects))?.iter().copied());
             let mut row = vec![objects.to_string()];
             row.extend(names.map(|name| spread(name).map_or("–".to_owned(), three)));
-            let [chain, floor] = ["chain", "floor, one by one"]
+            let [chain, baseline] = ["chain", "floor, one by one"]
                 .map(|name| self.components.get(&(name, objects)).map_or(&[][..], Vec::as_slice));
-            row.push(ratio(chain, floor));
+            row.push(ratio(chain, baseline));
             table.row(row);
         }
         writeln!(out, "{}", table.markdown()).expect(GROWS);
@@ -296,16 +296,16 @@ impl Figures {
         let mut table =
             Table::new(&["clusters", "floor", "Switchyard", "floor objects/s", "Switchyard objects/s", "of floor"]);
         for number in CLUSTERS {
-            let of = |floor| self.clusters.get(&(floor, number)).map_or(&[][..], Vec::as_slice);
+            let of = |is_baseline| self.clusters.get(&(is_baseline, number)).map_or(&[][..], Vec::as_slice);
             let rate = |spread: Option<Spread>| {
                 spread.map_or("–".to_owned(), |spread| format!("{:.0}", (EACH * number) as f64 / spread.median))
             };
-            let [floor, ours] = [true, false].map(|floor| Spread::of(of(floor).iter().copied()));
+            let [baseline, ours] = [true, false].map(|is_baseline| Spread::of(of(is_baseline).iter().copied()));
             table.row([
                 number.to_string(),
-                floor.map_or("–".to_owned(), three),
+                baseline.map_or("–".to_owned(), three),
                 ours.map_or("–".to_owned(), three),
-                rate(floor),
+                rate(baseline),
                 rate(ours),
                 ratio(of(true), of(false)),
             ]);
@@ -363,7 +363,7 @@ impl Figures {
             "rate per core over one",
         ]);
         let of = |number: usize, figure: usize| {
-            let figures = self.unchanged.get(&number).into_iter().flatten().map(|it| it[figure]);
+            let figures = self.unchanged.get(&number).into_iter().flatten().map(|pair| pair[figure]);
             Spread::of(figures).unwrap_or(Spread { least: 0.0, median: 0.0, most: 0.0 })
         };
         let cpu = |number| of(number, 1).median / (UNCHANGED * number) as f64;
@@ -388,8 +388,8 @@ impl Figures {
             of_components.entry(name).or_default().push((*objects as f64, median(values)));
         }
         let mut of_clusters: BTreeMap<&str, Vec<(f64, f64)>> = BTreeMap::new();
-        for ((floor, number), values) in &self.clusters {
-            let name = if *floor { "floor" } else { "Switchyard" };
+        for ((is_baseline, number), values) in &self.clusters {
+            let name = if *is_baseline { "floor" } else { "Switchyard" };
             of_clusters.entry(name).or_default().push((*number as f64, median(values)));
         }
         let lines = |of: BTreeMap<&str, Vec<(f64, f64)>>| {

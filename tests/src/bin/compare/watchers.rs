@@ -42,7 +42,7 @@ pub(super) async fn measure(&Args { watchers, runs }: &Args) -> anyhow::Result<S
     let key = KeyFile::random()?;
     let postgres = Postgres::start().await?.context("this needs PostgreSQL")?;
     let fleet = Fleet::start(3, fleet::executor(&postgres.database().await?, &key)).await?;
-    let urls: Vec<_> = fleet.members().map(|it| it.url()).collect();
+    let urls: Vec<_> = fleet.members().map(|member| member.url()).collect();
     let connections = urls.iter().cycle().take(watchers.div_ceil(PER_CONNECTION).max(runs));
     let clients = try_join_all(connections.map(|url| Client::connect(url, url))).await?;
     let proxy = Proxy::before(control_plane.first()).await?;
@@ -66,9 +66,11 @@ pub(super) async fn measure(&Args { watchers, runs }: &Args) -> anyhow::Result<S
     }))
     .await?;
     let events = |stream: tonic::Streaming<switchyard_proto::v1::WatchRunResponse>| {
-        stream.map_ok(|it| it.event.unwrap_or_default()).try_collect::<Vec<ExecuteResponse>>()
+        stream.map_ok(|response| response.event.unwrap_or_default()).try_collect::<Vec<ExecuteResponse>>()
     };
-    let reading = tokio::spawn(try_join_all(streams.into_iter().map(|it| events(it.into_inner())).collect::<Vec<_>>()));
+    let reading = tokio::spawn(try_join_all(
+        streams.into_iter().map(|response| events(response.into_inner())).collect::<Vec<_>>(),
+    ));
     let with = transactions_per_second(&postgres).await?;
     gate.open();
     let outcomes = try_join_all(executions).await?;

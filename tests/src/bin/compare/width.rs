@@ -25,7 +25,7 @@ const EACH: usize = 100;
 const IN_FLIGHT: usize = 64;
 
 /// Measures everything and returns it as a table.
-pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<String> {
+pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<String> {
     let mut planner = Program::Planner.prepare().start().await?;
     let planner_pid = planner.process().id();
     let planner_url = planner.url();
@@ -50,7 +50,7 @@ pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<Strin
     for number in CLUSTERS {
         let place = Place {
             clusters: clusters[..number].to_vec(),
-            floor,
+            baseline,
             in_flight: IN_FLIGHT,
             tools: &tools,
             jaeger: None,
@@ -63,29 +63,29 @@ pub(super) async fn measure(rounds: usize, floor: &Path) -> anyhow::Result<Strin
         for round in 0..rounds {
             for (index, who) in super::scaling::turned([(0, Contestant::Floor), (1, Contestant::Switchyard)], round) {
                 let mut entrant = Entrant::enter(who, &place).await?;
-                let it = entrant.apply(&work, &place, false).await.with_context(|| format!("{who} failed"))?;
-                entrant.leave().await;
-                eprintln!("{number} clusters, round {}: {who}: {:.2} s", round + 1, it.seconds);
-                spent[index].push(it);
+                let cost = entrant.apply(&work, &place, false).await.with_context(|| format!("{who} failed"))?;
+                entrant.stop().await;
+                eprintln!("{number} clusters, round {}: {who}: {:.2} s", round + 1, cost.seconds);
+                spent[index].push(cost);
             }
         }
-        let [floor, ours] = &spent;
+        let [baseline, ours] = &spent;
         let writes = (number * EACH) as f64;
         let median = |spent: &[Spent], figure: &dyn Fn(&Spent) -> f64, digits: usize| {
             let spread = Spread::of(spent.iter().map(figure));
-            spread.map_or("–".to_owned(), |it| format!("{:.digits$}", it.median))
+            spread.map_or("–".to_owned(), |spread| format!("{:.digits$}", spread.median))
         };
         let rate = |spent: &Spent| writes / spent.seconds;
         let cpu = |spent: &Spent| spent.cpu.as_secs_f64() * 1e6 / writes;
-        let ratios = floor.iter().zip(ours).map(|(floor, ours)| floor.seconds / ours.seconds);
+        let ratios = baseline.iter().zip(ours).map(|(baseline, ours)| baseline.seconds / ours.seconds);
         table.row([
             number.to_string(),
-            median(floor, &rate, 0),
+            median(baseline, &rate, 0),
             median(ours, &rate, 0),
-            Spread::of(ratios).map_or("–".to_owned(), |it| format!("{:.2}", it.median)),
-            median(floor, &cpu, 0),
+            Spread::of(ratios).map_or("–".to_owned(), |spread| format!("{:.2}", spread.median)),
+            median(baseline, &cpu, 0),
             median(ours, &cpu, 0),
-            median(ours, &|it| it.peak.saturating_sub(it.idle) as f64 / 1e6 / number as f64, 2),
+            median(ours, &|cost| cost.peak.saturating_sub(cost.idle) as f64 / 1e6 / number as f64, 2),
         ]);
     }
     planner.stop().await;

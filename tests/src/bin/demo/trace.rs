@@ -54,7 +54,7 @@ fn is_whole(trace: &Trace, steps: usize, with_servers: bool, with_etcd: bool) ->
         let stored = || !with_etcd || trace.of("etcd").any(|span| trace.is_below(span, write));
         trace.children(&write.id).next().is_some() && (!tree::created_object(write) || stored())
     };
-    let answered = |call: &Span| trace.children(&call.id).next().is_some();
-    let adapters = trace.spans.iter().filter(|span| tree::is_adapter_call(span)).all(answered);
+    let has_response = |call: &Span| trace.children(&call.id).next().is_some();
+    let adapters = trace.spans.iter().filter(|span| tree::is_adapter_call(span)).all(has_response);
     calls && adapters && (steps == 0 || !writes.is_empty()) && (!with_servers || writes.iter().all(served))
 }

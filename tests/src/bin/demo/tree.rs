@@ -144,7 +144,7 @@ impl<'a> Tree<'a> {
         if !is_ours(span) || is_call {
             text += &self.screen.paint(Paint::Faint, format!(" ({})", span.service));
         }
-        if let Some(cluster) = span.attribute(CLUSTER).filter(|it| !name.contains(&format!(" on {it}"))) {
+        if let Some(cluster) = span.attribute(CLUSTER).filter(|cluster| !name.contains(&format!(" on {cluster}"))) {
             text += &format!(" on {cluster}");
         }
         if let Some(status) = span.attribute(STATUS).filter(|_| is_ours(span)) {

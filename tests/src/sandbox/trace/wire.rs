@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 #[derive(Deserialize)]
-pub(super) struct Answer {
+pub(super) struct TraceResponse {
     pub(super) result: Result,
 }
 

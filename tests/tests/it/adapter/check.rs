@@ -382,8 +382,8 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
     let group = format!("{namespace}.example.com");
     let widgets = format!("/apis/{group}/v1/namespaces/{namespace}/widgets");
     for cluster in [pair.world.east(), pair.world.west()] {
-        assert!(ask(cluster, "POST", DEFINITIONS, &chart::definition(&group)).await);
-        until_answered(cluster, &widgets, true).await;
+        assert!(ask(cluster, "POST", CRDS, &chart::widget_crd(&group)).await);
+        until_served(cluster, &widgets, true).await;
     }
     let version = format!("{group}/v1");
     let design =
@@ -393,8 +393,8 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
     assert_eq!(absent.outcomes()["w"], Outcome::Indeterminate, "{:#?}", absent.summary);
 
     for cluster in [pair.world.east(), pair.world.west()] {
-        assert!(ask(cluster, "DELETE", &format!("{DEFINITIONS}/widgets.{group}"), &Value::Null).await);
-        until_answered(cluster, &widgets, false).await;
+        assert!(ask(cluster, "DELETE", &format!("{CRDS}/widgets.{group}"), &Value::Null).await);
+        until_served(cluster, &widgets, false).await;
     }
     let gone = run(deploy(&design, of(&adapter))).await;
     let reported = format!("{:?}", gone.results);
@@ -410,8 +410,8 @@ async fn removal_that_left_an_object_of_another_version_failed() {
     let group = format!("{namespace}.example.com");
     let widgets = format!("/apis/{group}/v1/namespaces/{namespace}/widgets");
     for cluster in [pair.world.east(), pair.world.west()] {
-        assert!(ask(cluster, "POST", DEFINITIONS, &chart::definition(&group)).await);
-        until_answered(cluster, &widgets, true).await;
+        assert!(ask(cluster, "POST", CRDS, &chart::widget_crd(&group)).await);
+        until_served(cluster, &widgets, true).await;
     }
     let body = format!("{{metadata: {{namespace: {namespace}}}}}");
     let design = Design::new().mesh("w", (&format!("{group}/v1"), "Widget"), &[], &body);
@@ -431,7 +431,7 @@ async fn removal_that_left_an_object_of_another_version_failed() {
     up_and_down(&request).await;
 }
 
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// Reports whether the API server accepts the request.
 async fn ask(cluster: &Cluster, method: &str, path: &str, body: &Value) -> bool {
@@ -441,9 +441,9 @@ async fn ask(cluster: &Cluster, method: &str, path: &str, body: &Value) -> bool 
     client.request::<Value>(request.body(body).unwrap()).await.is_ok()
 }
 
-async fn until_answered(cluster: &Cluster, path: &str, answered: bool) {
+async fn until_served(cluster: &Cluster, path: &str, is_served: bool) {
     let deadline = tokio::time::Instant::now() + LIMIT;
-    while ask(cluster, "GET", path, &Value::Null).await != answered {
+    while ask(cluster, "GET", path, &Value::Null).await != is_served {
         assert!(tokio::time::Instant::now() < deadline, "{path} did not come or go");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

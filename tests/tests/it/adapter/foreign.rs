@@ -55,7 +55,7 @@ async fn object_of_another_design_on_one_cluster_keeps_the_adapter_from_being_ca
         assert!(message.contains(part), "{part}: {message}");
     }
     let seen = seen(outcome.result("routes").unwrap());
-    assert_eq!(["east", "west"].map(|it| seen[it].outcome()), [Outcome::Cancelled, Outcome::Failed]);
+    assert_eq!(["east", "west"].map(|cluster| seen[cluster].outcome()), [Outcome::Cancelled, Outcome::Failed]);
     assert_eq!(adapter.calls(), []);
     assert_eq!(get(world.west(), &namespace, "routes").await.unwrap(), before);
     assert!(get(world.east(), &namespace, "routes").await.is_none());
@@ -86,7 +86,7 @@ async fn takeover_through_an_adapter_names_the_deployment_that_had_the_object() 
 }
 
 #[tokio::test]
-async fn object_without_a_mark_is_not_removed_and_the_adapter_not_called() {
+async fn object_without_an_ownership_label_is_not_removed_and_the_adapter_not_called() {
     let world = Pair::shared().await.world;
     let namespace = namespace("foreign-removal").await;
     create(world.west(), &namespace, "routes").await;
@@ -110,7 +110,7 @@ async fn object_without_a_mark_is_not_removed_and_the_adapter_not_called() {
 }
 
 #[tokio::test]
-async fn object_without_a_mark_is_adopted_with_a_warning() {
+async fn object_without_an_ownership_label_is_adopted_with_a_warning() {
     let world = Pair::shared().await.world;
     let namespace = namespace("adopted").await;
     create(world.west(), &namespace, "routes").await;
@@ -121,9 +121,9 @@ async fn object_without_a_mark_is_adopted_with_a_warning() {
     let target = by_adapter(&outcome, "routes");
     assert_eq!(target.change(), Change::Configured);
     let warning = "the object existed on cluster west without any design's mark";
-    assert!(target.warnings.iter().any(|it| it.contains(warning)), "{target:#?}");
+    assert!(target.warnings.iter().any(|reported| reported.contains(warning)), "{target:#?}");
     let seen = seen(outcome.result("routes").unwrap());
-    assert_eq!(["east", "west"].map(|it| seen[it].change()), [Change::Created, Change::Configured]);
+    assert_eq!(["east", "west"].map(|cluster| seen[cluster].change()), [Change::Created, Change::Configured]);
     up_and_down(&request).await;
 }
 

@@ -85,7 +85,7 @@ async fn kind_that_one_path_brings_is_there_for_the_other() {
     let namespace = namespace("kinds").await;
     let adapter = super::adapter(&[]).await;
     let id = &uuid::Uuid::new_v4().simple().to_string()[..8];
-    let definition = |group: &str| {
+    let crd_manifest = |group: &str| {
         format!(
             "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, \
              versions: [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, \
@@ -99,8 +99,8 @@ async fn kind_that_one_path_brings_is_there_for_the_other() {
     let design = Design::new()
         .mesh("one", (&format!("{ours}/v1"), "Gadget"), &[], &gadget)
         .component("two", (&format!("{theirs}/v1"), "Gadget"), &[], &gadget)
-        .component(&format!("gadgets.{ours}"), crd, &[], &definition(&ours))
-        .mesh(&format!("gadgets.{theirs}"), crd, &[], &definition(&theirs));
+        .component(&format!("gadgets.{ours}"), crd, &[], &crd_manifest(&ours))
+        .mesh(&format!("gadgets.{theirs}"), crd, &[], &crd_manifest(&theirs));
     let request = deploy(&design, of(&adapter));
     let up = run(request.clone()).await;
     assert_eq!(up.verdict(), Verdict::Succeeded, "{:#?}", up.summary);

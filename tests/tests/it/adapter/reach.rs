@@ -157,7 +157,7 @@ async fn adapter_that_restarts_between_two_calls_is_not_noticed_and_one_that_is_
 }
 
 /// Answers every connection with these bytes, or none, and closes it.
-fn answering(bytes: &'static [u8]) -> std::net::SocketAddr {
+fn responding_with(bytes: &'static [u8]) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -185,7 +185,7 @@ async fn peer_that_is_no_grpc_service_fails_its_component_and_is_named() {
         (b"", "ADAPTER_UNREACHABLE", "without an answer"),
     ];
     for (bytes, reason, what) in peers {
-        let address = answering(bytes);
+        let address = responding_with(bytes);
         let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
         let outcome = run(request.clone()).await;
         assert_eq!(outcome.outcomes()["routes"], Outcome::Failed, "{what}: {:#?}", outcome.summary);
@@ -335,7 +335,8 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
         }
         let dry_run = client.run(PlanRequest { dry_run: true, ..request.clone() }, vec![]).await.unwrap();
         let targets = &dry_run.result("routes").unwrap().targets;
-        let warned = |target: &TargetResult| target.warnings.iter().any(|it| it.contains("the run would be refused"));
+        let warned =
+            |target: &TargetResult| target.warnings.iter().any(|warning| warning.contains("the run would be refused"));
         assert!(targets.len() == 2 && targets.iter().all(warned), "{targets:#?}");
         assert!(listener.accept().is_err(), "nobody dialled");
         let events = pair.world.east().audit().unwrap();

@@ -76,8 +76,8 @@ async fn repeated_calls_make_no_review_and_fill_the_cache_for_nobody_else() {
     for _ in 0..3 {
         let outcome = run(&team, dry_run("east")).await.unwrap();
         get(&team, &outcome.summary.run_id).await.unwrap();
-        let reviews =
-            ["/tokenreviews", "/subjectaccessreviews"].map(|end| stage.home.count(|it| it.path.ends_with(end)));
+        let reviews = ["/tokenreviews", "/subjectaccessreviews"]
+            .map(|end| stage.home.count(|request| request.path.ends_with(end)));
         assert_eq!((reviews, stage.home.seen().len()), ([1, 1], 2));
     }
     assert_eq!(missing(run(&other, dry_run("east")).await), ["compare clusters/east"]);
@@ -104,7 +104,7 @@ async fn nothing_is_relied_on_after_the_cache_time() {
     stage.home.open();
     // 401 and 403 are about the service's own credentials, and say nothing about the caller.
     for (review, code) in [("/tokenreviews", 401), ("/tokenreviews", 500), ("/subjectaccessreviews", 403)] {
-        stage.home.add(Rule::any(review, Fault::Answer(Canned::status(code))));
+        stage.home.add(Rule::any(review, Fault::Respond(Canned::status(code))));
         refused(dry_run().await, UNAVAILABLE);
         stage.home.clear();
     }
@@ -175,12 +175,14 @@ async fn caller_is_recorded_and_its_token_is_not() {
     assert_eq!(get(&team, run_id).await.unwrap().run.unwrap().caller, tenant.name);
 
     let is_the_runs = |span: &switchyard_tests::sandbox::Span| {
-        span.attribute(attributes::CALLER) == Some(&*tenant.name) && span.attributes.values().any(|it| it == run_id)
+        span.attribute(attributes::CALLER) == Some(&*tenant.name)
+            && span.attributes.values().any(|value| value == run_id)
     };
     collector.wait_for(parent.trace_id(), LIMIT, |trace| trace.spans.iter().any(is_the_runs)).await.unwrap();
 
     let logs = [planner.stop().await.1, executor.stop().await.1];
-    let lines = |about: &str| logs[1].lines().filter(|it| it.contains(about) && it.contains(&tenant.name)).count();
+    let lines =
+        |about: &str| logs[1].lines().filter(|line| line.contains(about) && line.contains(&tenant.name)).count();
     assert!(lines("run started") == 1 && lines("deploy clusters/west") >= 1, "the log names the caller");
     let files = std::fs::read_dir(stage.folder.path()).unwrap();
     let stored: Vec<u8> = files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
@@ -204,5 +206,8 @@ async fn caller_is_recorded_and_its_token_is_not() {
 pub(super) fn has_token(text: &str, token: &str) -> bool {
     let signature = token.rsplit('.').next().unwrap();
     let shifted = (0..3).map(|skip| STANDARD.encode(&signature[skip..skip + 30]));
-    [signature[..30].to_owned(), hex::encode(&signature[..30])].into_iter().chain(shifted).any(|it| text.contains(&it))
+    [signature[..30].to_owned(), hex::encode(&signature[..30])]
+        .into_iter()
+        .chain(shifted)
+        .any(|fragment| text.contains(&fragment))
 }

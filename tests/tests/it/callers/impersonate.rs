@@ -111,8 +111,8 @@ async fn audit_log_names_the_caller_and_for_leases_the_executor(cluster: &Cluste
     let removed = team.client.run(down, vec![]).await.unwrap();
     assert_eq!(removed.verdict(), Verdict::Succeeded, "{:#?}", removed.summary);
 
-    let lease = |event: &audit::Event| Some(event.object.clone().filter(|it| it.resource == "leases")?.name);
-    let is_named = |event: &audit::Event, name: &str| event.object.as_ref().is_some_and(|it| it.name == name);
+    let lease = |event: &audit::Event| Some(event.object.clone().filter(|object| object.resource == "leases")?.name);
+    let is_named = |event: &audit::Event, name: &str| event.object.as_ref().is_some_and(|object| object.name == name);
     for name in ["of-chart", "of-design"] {
         let is_written = |event: &audit::Event| event.is_write() && event.verb != "delete" && is_named(event, name);
         assert_eq!(acted_as(&cluster.audit_has(LIMIT, is_written).await.unwrap()), Some(&*team.name));

@@ -59,9 +59,9 @@ async fn capabilities_list_the_contexts_of_the_caller() {
     ];
     for (account, verbs, contexts, expected) in cases {
         let client = connect(&executor, &stage.tenant(account, verbs, contexts).await).await;
-        let answer = client.executor().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await.unwrap();
-        assert_eq!(answer.get_ref().contexts, expected, "{account}");
-        assert!(answer.get_ref().features.iter().any(|feature| feature == "callers"));
+        let response = client.executor().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await.unwrap();
+        assert_eq!(response.get_ref().contexts, expected, "{account}");
+        assert!(response.get_ref().features.iter().any(|feature| feature == "callers"));
     }
 }
 

@@ -43,7 +43,7 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
     approve(&lead).await.unwrap();
     let info = within(rollout.rest()).await.unwrap().rollout.unwrap();
     assert!(info.state() == RolloutState::Paused && info.message.contains("deploy"), "{info:?}");
-    assert_eq!(stage.east.count(|it| it.is_write() && !it.query.contains("dryRun")), 0);
+    assert_eq!(stage.east.count(|request| request.is_write() && !request.query.contains("dryRun")), 0);
 
     stage.tenants.grant(&tenant.name, &["deploy"], &[]).await.unwrap();
     eventually("the right", async || author.rollouts().resume_rollout(resume.clone()).await.is_ok()).await;

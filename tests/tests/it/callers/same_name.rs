@@ -99,7 +99,10 @@ async fn teams_do_not_block_each_other_unless_they_may_share_objects() {
     teams.succeeds(&teams.draft(1, "2").undeploy()).await;
     gate.open();
     assert_eq!(ended(&teams.client, &id).await.run.unwrap().state(), DeploymentState::Deployed);
-    assert_eq!([teams.history(0).await, teams.history(1).await].map(|it| it.matches(" deployed ").count()), [1, 0]);
+    assert_eq!(
+        [teams.history(0).await, teams.history(1).await].map(|history| history.matches(" deployed ").count()),
+        [1, 0]
+    );
 
     // As an earlier release holds it, which does not say where it works.
     let annotations = json!({"switchyard.dev/last-run": json!({"run": "old", "verdict": "GOING_ON"}).to_string()});

@@ -166,16 +166,16 @@ pub(super) fn is(status: &Status, (code, reason): Refusal) -> bool {
 }
 
 #[track_caller]
-pub(super) fn refused<T: std::fmt::Debug>(answer: Result<T, Status>, refusal: Refusal) -> Status {
-    let status = answer.unwrap_err();
+pub(super) fn refused<T: std::fmt::Debug>(response: Result<T, Status>, refusal: Refusal) -> Status {
+    let status = response.unwrap_err();
     assert!(is(&status, refusal), "expected {refusal:?}, got {status:?}");
     status
 }
 
 /// Returns the permissions that a denial lists, sorted.
 #[track_caller]
-pub(super) fn missing(answer: Result<Outcome, Status>) -> Vec<String> {
-    let violations = refused(answer, DENIED).get_details_precondition_failure().unwrap().violations;
+pub(super) fn missing(response: Result<Outcome, Status>) -> Vec<String> {
+    let violations = refused(response, DENIED).get_details_precondition_failure().unwrap().violations;
     assert!(violations.iter().all(|violation| violation.r#type == "PERMISSION"), "{violations:?}");
     let mut subjects: Vec<String> = violations.into_iter().map(|violation| violation.subject).collect();
     subjects.sort();

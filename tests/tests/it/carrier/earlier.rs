@@ -48,10 +48,10 @@ impl Client {
         let mut grpc = Grpc::new(Channel::from_shared(url).unwrap().connect().await.unwrap());
         grpc.ready().await.unwrap();
         let request = Request::new(futures::stream::iter(sent));
-        let mut answers = grpc.streaming(request, PathAndQuery::from_static(method), Raw).await?.into_inner();
+        let mut responses = grpc.streaming(request, PathAndQuery::from_static(method), Raw).await?.into_inner();
         let mut reported = Vec::new();
-        while let Some(answer) = answers.message().await? {
-            reported.push(answer);
+        while let Some(response) = responses.message().await? {
+            reported.push(response);
         }
         Ok(reported)
     }
@@ -66,9 +66,9 @@ impl Client {
         request.set_field_by_name("encoded", Value::Bool(encoded));
         let plan = self.call(pair.planner.url(), "/switchyard.v1.PlannerService/Plan", vec![request.encode_to_vec()]);
         let mut parts = Vec::new();
-        for answer in plan.await? {
-            let answer = self.decode("PlanResponse", &answer);
-            let (part, value) = answer.fields().next().unwrap();
+        for response in plan.await? {
+            let response = self.decode("PlanResponse", &response);
+            let (part, value) = response.fields().next().unwrap();
             let mut passed_on = DynamicMessage::new(self.descriptor("ExecuteRequest"));
             passed_on.set_field_by_name(part.name(), value.clone());
             parts.push(passed_on.encode_to_vec());

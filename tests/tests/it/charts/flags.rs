@@ -23,7 +23,8 @@ async fn downloads_keep_the_password_out_of_arguments(helm: Tool) {
     user.write("ca.pem", authority.certificate());
     user.write("password", "canary\n");
     let host = Host::start(&authority).await.unwrap();
-    let guard = |name: &str, content: Vec<u8>| host.answer(name, Serving::Guarded(content.into(), "me:canary".into()));
+    let guard =
+        |name: &str, content: Vec<u8>| host.respond_with(name, Serving::Guarded(content.into(), "me:canary".into()));
     let chart = |version: &str| Chart::new("remote").version(version).config_map("remote", version);
     let mut index = "apiVersion: v1\nentries:\n  remote:\n".to_owned();
     for version in ["1.0.0", "2.0.0-rc.1"] {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use switchyard_tests::{
-    chart::{Chart, Host, Registry, definition},
+    chart::{Chart, Host, Registry, widget_crd},
     fault::{Canned, Fault, Gate, Rule, Seen},
     sandbox::{ControlPlane, Tool},
 };
@@ -36,7 +36,7 @@ async fn chart_sees_its_cluster(helm: Tool) {
         "{{{{ if .Capabilities.APIVersions.Has \"{group}/v1\" }}}}\n{}\n{{{{ end }}}}",
         object("Widget", "asked", &case.id)
     );
-    let mut crd = definition(&group);
+    let mut crd = widget_crd(&group);
     case.user.chart(&[
         ("crds/widgets.yaml", &crd.to_string()),
         ("templates/password.yaml", PASSWORD),
@@ -106,7 +106,7 @@ async fn chart_sees_the_apis_of_its_cluster_when_helm_is_exchanged() {
 async fn chart_that_cannot_be_rendered_without_its_cluster_is_previewed_with_its_crds() {
     let case = Case::new("chart-needs-cluster", Tool::Helm).await;
     let needs = r#"{{ if not (lookup "v1" "Namespace" "" "default") }}{{ fail "no cluster" }}{{ end }}"#;
-    let crd = definition(&format!("{}.example", case.id)).to_string();
+    let crd = widget_crd(&format!("{}.example", case.id)).to_string();
     case.user.chart(&[("crds/widgets.yaml", &crd), ("templates/needs.yaml", needs)]);
     case.run("deploy --dry-run --chart chart").await.ends(0, &["1 to create"]);
 }
@@ -140,7 +140,7 @@ async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
     let flags = r#"--set-json 'j={"a.b":["canary",1.5,null]}' --set-literal 'l=canary,\x' --values b.yaml,a.yaml --values - --set 'a\.b.c=canary\,set,n=1000000,z=007,gone=null,on=TRUE,e=' --set 'items[1].c=canary=x,list={1,canary}' --set-string s=5 --set-file f=a.yaml"#;
     let theirs = case.user.run(&format!("echo 'later: 2' | helm template chart {flags}")).await;
     let theirs: String =
-        serde_json::from_str(theirs.ends(0, &[]).out.lines().find_map(|it| it.strip_prefix("  values: ")).unwrap())
+        serde_json::from_str(theirs.ends(0, &[]).out.lines().find_map(|line| line.strip_prefix("  values: ")).unwrap())
             .unwrap();
 
     let line = format!(
@@ -277,7 +277,7 @@ async fn release_is_taken_over(helm: Tool) {
     assert!(!is_listed().await && case.get("ConfigMap", "deleted").await.is_none());
     let now = case.get("Deployment", "web").await.unwrap();
     assert_eq!((&now["spec"], &now["metadata"]["uid"]), (&web["spec"], &web["metadata"]["uid"]));
-    assert!(now["metadata"]["managedFields"].as_array().unwrap().iter().all(|it| it["manager"] != "helm"));
+    assert!(now["metadata"]["managedFields"].as_array().unwrap().iter().all(|entry| entry["manager"] != "helm"));
     assert_eq!(case.get("Secret", "password").await.unwrap()["data"], password["data"]);
     assert_eq!(case.get("ConfigMap", "dropped").await.unwrap()["data"]["mode"], "1");
     case.run("deploy -y --chart chart --from-helm").await.ends(3, &[]).notes(&["has been taken over already"]);
@@ -306,11 +306,11 @@ async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
     let case = Case::new("from-helm-unlisted", Tool::Helm).await;
     case.user.chart(&[("templates/web.yaml", WEB)]);
     let proxy = case.proxy().await;
-    for answer in
+    for response in
         [Canned::status(500), Canned::status(404).text("<html>not found</html>"), Canned::status(200).text("{}")]
     {
         proxy.clear();
-        proxy.add(Rule::get("/secrets", Fault::Answer(answer)));
+        proxy.add(Rule::get("/secrets", Fault::Respond(response)));
         case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["cannot check whether"]);
     }
     assert!(case.get("Deployment", "web").await.is_none());
@@ -320,7 +320,7 @@ async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
     let case = Case::new("chart-crds-ahead", Tool::Helm).await;
-    let mut crd = definition(&format!("{}.example", case.id));
+    let mut crd = widget_crd(&format!("{}.example", case.id));
     case.user.chart(&[("crds/widgets.yaml", &crd.to_string()), ("templates/web.yaml", WEB)]);
     case.run("deploy -y --chart chart").await.ends(0, &["2 created"]);
     let proxy = case.proxy().await;
@@ -391,7 +391,7 @@ async fn takeover_that_has_labelled_objects_does_not_claim_to_have_changed_nothi
 
     proxy.add(Rule::patch(
         "/configmaps/dropped",
-        Fault::Answer(Canned::refusal(403, "Forbidden", "not now", Value::Null)),
+        Fault::Respond(Canned::refusal(403, "Forbidden", "not now", Value::Null)),
     ));
     asking.types("y\n").await;
 

@@ -51,7 +51,7 @@ fn hook(dice: &mut Dice, name: &str, events: &[&str], is_job: bool) -> String {
     if dice.percent(70) {
         annotations["helm.sh/hook-weight"] = (*dice.one_of(&["-10", "-1", "0", "2", "10"])).into();
     }
-    if let Some(policy) = Some(*dice.one_of(&POLICIES)).filter(|it| !it.is_empty()) {
+    if let Some(policy) = Some(*dice.one_of(&POLICIES)).filter(|policy| !policy.is_empty()) {
         annotations["helm.sh/hook-delete-policy"] = policy.into();
     }
     object(name, is_job, annotations)
@@ -86,7 +86,7 @@ pub(super) async fn list(api: &Api, path: &str) -> Vec<Value> {
 pub(super) async fn run_jobs(cluster: &Cluster) {
     let api = Api::of(cluster).await;
     loop {
-        for job in list(&api, "/apis/batch/v1/jobs").await.iter().filter(|it| it["status"]["conditions"].is_null()) {
+        for job in list(&api, "/apis/batch/v1/jobs").await.iter().filter(|job| job["status"]["conditions"].is_null()) {
             let job = with(&with(job, "apiVersion", "batch/v1"), "kind", "Job");
             end_job(&api, &job, job["metadata"]["name"] != "hook-m-fails").await;
         }
@@ -97,15 +97,16 @@ pub(super) async fn run_jobs(cluster: &Cluster) {
 /// Returns the version of each object, and the order in which hooks were created and the application was written.
 async fn seen(cluster: &Cluster, namespace: &str) -> (BTreeMap<String, String>, Vec<String>) {
     let api = Api::of(cluster).await;
-    let mark = uuid::Uuid::new_v4().to_string();
+    let marker = uuid::Uuid::new_v4().to_string();
     let mut objects = list(&api, &format!("/apis/batch/v1/namespaces/{namespace}/jobs")).await;
-    objects.extend(list(&api, &format!("/api/v1/namespaces/{namespace}/configmaps?mark={mark}")).await);
-    let version =
-        |it: &Value| (text(&it["metadata"]["name"]).to_owned(), text(&it["metadata"]["labels"]["version"]).to_owned());
-    cluster.audit_has(LIMIT, |event| event.uri.contains(&mark)).await.unwrap();
-    let writes = cluster.audit().unwrap().into_iter().filter(|it| it.is_write() && !it.uri.contains("dryRun"));
+    objects.extend(list(&api, &format!("/api/v1/namespaces/{namespace}/configmaps?mark={marker}")).await);
+    let version = |object: &Value| {
+        (text(&object["metadata"]["name"]).to_owned(), text(&object["metadata"]["labels"]["version"]).to_owned())
+    };
+    cluster.audit_has(LIMIT, |event| event.uri.contains(&marker)).await.unwrap();
+    let writes = cluster.audit().unwrap().into_iter().filter(|event| event.is_write() && !event.uri.contains("dryRun"));
     let mut order: Vec<_> = writes
-        .filter_map(|event| Some((event.code(), event.object.filter(|it| it.namespace == namespace)?.name)))
+        .filter_map(|event| Some((event.code(), event.object.filter(|object| object.namespace == namespace)?.name)))
         .filter(|(code, name)| (name.starts_with("hook-") && *code == 201) || (name == "app" && *code < 300))
         .map(|(_, name)| name)
         .collect();

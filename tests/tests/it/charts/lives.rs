@@ -153,7 +153,7 @@ async fn live(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seed:
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn what_a_chart_sees_of_its_past_is_what_helm_shows_it() {
+async fn what_a_chart_sees_of_its_history_is_what_helm_shows_it() {
     let _turn = heavy().await;
     let control_plane = ControlPlane::builder().cluster("theirs").cluster("ours").start().await.unwrap();
     let clusters = ["theirs", "ours"].map(|name| control_plane.cluster(name).unwrap());

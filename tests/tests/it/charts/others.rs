@@ -1,7 +1,7 @@
 //! Charts beside the releases of Helm, and beside other copies of themselves.
 
 use serde_json::json;
-use switchyard_tests::{chart::definition, sandbox::Tool};
+use switchyard_tests::{chart::widget_crd, sandbox::Tool};
 
 use super::case::{Case, WEB, hook, when};
 use crate::{command::config_map, deletion::with};
@@ -67,7 +67,7 @@ async fn object_that_another_release_has_taken_since_is_not_deleted() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crd_of_another_release_is_left_as_it_is() {
     let case = Case::new("other-crd", Tool::Helm).await;
-    let older = definition(&format!("{}.example", case.id));
+    let older = widget_crd(&format!("{}.example", case.id));
     let newer = with(&older, "spec names shortNames", json!([case.id]));
     case.user.chart(&[("templates/one.yaml", &newer.to_string())]);
     case.given("helm install crds chart").await;
@@ -140,7 +140,7 @@ async fn takeover_keeps_the_release_of_helm_3_as_a_revision() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_that_kubectl_has_upgraded_are_upgraded_after_a_takeover() {
     let case = Case::new("takeover-crds", Tool::Helm).await;
-    let crd = definition(&format!("{}.example", case.id));
+    let crd = widget_crd(&format!("{}.example", case.id));
     let write = |version: u32| {
         let crd = with(&crd, "spec names shortNames", json!([format!("{}-{version}", case.id)]));
         case.user.chart(&[("crds/widgets.yaml", &crd.to_string()), ("templates/one.yaml", &config_map("one", "a"))]);
@@ -160,7 +160,7 @@ async fn crds_that_kubectl_has_upgraded_are_upgraded_after_a_takeover() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn operator_is_not_upgraded_if_its_crd_cannot_be() {
     let case = Case::new("failed-crd", Tool::Helm).await;
-    let crd = definition(&format!("{}.example", case.id));
+    let crd = widget_crd(&format!("{}.example", case.id));
     case.user.chart(&[("templates/web.yaml", WEB), ("crds/widgets.yaml", &crd.to_string())]);
     case.run(&format!("{DEPLOY} --set image=web:1")).await.ends(0, &["2 created"]);
     case.user.write("chart/crds/widgets.yaml", &with(&crd, "spec scope", "Neither").to_string());

@@ -1,7 +1,7 @@
 //! What a cluster records of a chart, and what follows from that for the next command.
 
 use serde_json::json;
-use switchyard_tests::{chart::definition, sandbox::Tool};
+use switchyard_tests::{chart::widget_crd, sandbox::Tool};
 
 use super::case::{Case, WEB, hook, when};
 use crate::{command::config_map, deletion::object};
@@ -127,7 +127,7 @@ async fn revisions_go_with_their_namespace_and_with_an_undeploy_that_keeps_objec
 async fn chart_sees_its_own_crds_and_objects_as_with_helm() {
     let case = Case::new("chart-own", Tool::Helm).await;
     let group = format!("{}.example", case.id);
-    let crd = definition(&group);
+    let crd = widget_crd(&group);
     let has_crd = format!(".Capabilities.APIVersions.Has \"{group}/v1\"");
     let beside = config_map("one", "a") + &when(&has_crd, &format!("---\n{}", object("Widget", "asked", &case.id)));
     let look = "{{ $old := lookup \"v1\" \"ConfigMap\" .Release.Namespace \"data\" }}";

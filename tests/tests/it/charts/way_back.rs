@@ -13,7 +13,7 @@ fn commands() -> &'static str {
     section.split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap()
 }
 
-async fn is_marked(case: &Case, kind: &str, name: &str) -> bool {
+async fn has_ownership_metadata(case: &Case, kind: &str, name: &str) -> bool {
     let metadata = case.get(kind, name).await.unwrap()["metadata"].to_string();
     metadata.contains("switchyard") || metadata.contains("meshery")
 }
@@ -36,14 +36,14 @@ async fn helm_gets_the_objects_as_they_are_and_can_change_and_delete_them() {
         let generated = case.mode("generated").await;
         let web = case.get("Deployment", "web").await.unwrap();
         case.run("undeploy --keep-objects --dry-run").await.ends(0, &["3 to disown"]);
-        assert!(is_marked(&case, "Deployment", "web").await);
+        assert!(has_ownership_metadata(&case, "Deployment", "web").await);
 
         case.given(&commands().replace("shop", &case.id)).await;
 
         let now = case.get("Deployment", "web").await.unwrap();
         assert_eq!((&now["metadata"]["uid"], &now["spec"]), (&web["metadata"]["uid"], &web["spec"]));
         assert_eq!((case.mode("generated").await, case.mode("unwanted").await), (generated, None));
-        assert!(!is_marked(&case, "Deployment", "web").await, "{now}");
+        assert!(!has_ownership_metadata(&case, "Deployment", "web").await, "{now}");
         let left = case.user.run("kubectl get secrets,leases -o name").await.out;
         assert_eq!(left, format!("secret/sh.helm.release.v1.{}.v2\n", case.id));
         case.run("status").await.ends(3, &[]);
@@ -61,7 +61,7 @@ async fn undeploy_that_keeps_objects_asks_first_and_deletes_none() {
     case.user.write("app.yaml", &format!("{}\n{}", config_map("settings", "a"), hook("wipe", "pre-delete")));
     for input in ["", "-f app.yaml"] {
         case.run("deploy -y -f app.yaml").await.ends(0, &[]);
-        assert!(is_marked(&case, "ConfigMap", "settings").await);
+        assert!(has_ownership_metadata(&case, "ConfigMap", "settings").await);
         let undeploy = format!("switchyard undeploy {} --keep-objects {input}", case.id);
 
         let mut going = case.user.on_terminal(&undeploy).await;
@@ -69,7 +69,7 @@ async fn undeploy_that_keeps_objects_asks_first_and_deletes_none() {
         going.types("y\n").await;
         going.end().await.ends(0, &["1 disowned"]);
 
-        assert!(!is_marked(&case, "ConfigMap", "settings").await);
+        assert!(!has_ownership_metadata(&case, "ConfigMap", "settings").await);
         assert_eq!((case.mode("settings").await.as_deref(), case.mode("wipe").await), (Some("a"), None));
         case.run("history").await.ends(3, &[]);
     }
@@ -77,7 +77,7 @@ async fn undeploy_that_keeps_objects_asks_first_and_deletes_none() {
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn takeover_that_is_rolled_back_leaves_no_mark() {
+async fn takeover_that_is_rolled_back_leaves_no_ownership_metadata() {
     let case = Case::new("atomic-takeover", Tool::Helm).await;
     let invalid = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: invalid}\ndata: {'not a key': a}";
     case.user.chart(&[
@@ -90,7 +90,7 @@ async fn takeover_that_is_rolled_back_leaves_no_mark() {
     case.run(&format!("{DEPLOY} --from-helm --atomic --set new=true")).await.ends(4, &[]);
 
     for name in ["settings", "old"] {
-        assert!(!is_marked(&case, "ConfigMap", name).await, "{name}");
+        assert!(!has_ownership_metadata(&case, "ConfigMap", name).await, "{name}");
     }
     case.given("helm upgrade $ID chart").await;
     case.run(&format!("{DEPLOY} --from-helm")).await.ends(0, &[]).notes(&["is taken over"]);

@@ -13,7 +13,7 @@ impl User {
     pub(super) async fn found(&self, name: &str) -> Vec<Value> {
         let ran = self.run("switchyard list -o json").await;
         let all = ran.ends(0, &[]).json().into_iter().map(|mut line| line["deployment"].take());
-        all.filter(|it| it["name"] == name).collect()
+        all.filter(|deployment| deployment["name"] == name).collect()
     }
 }
 
@@ -90,7 +90,7 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
 
     user.run(&format!("switchyard undeploy {}", flags("test"))).await.ends(0, &["2 deleted"]);
     let left = user.found("listed").await;
-    assert_eq!(left.iter().map(|it| &it["namespace"]).collect::<Vec<_>>(), ["listed-prod"]);
+    assert_eq!(left.iter().map(|deployment| &deployment["namespace"]).collect::<Vec<_>>(), ["listed-prod"]);
     let first = control_plane.first();
     assert_eq!(records(first, "listed").await, ["Lease kube-system", "Lease listed-prod", "Secret listed-prod"]);
     user.run(&format!("switchyard undeploy {}", flags("prod"))).await.ends(0, &["2 deleted"]);

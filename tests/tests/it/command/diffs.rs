@@ -7,8 +7,10 @@ use super::{User, config_map};
 use crate::world::World;
 
 fn role(resources: &[&str]) -> String {
-    let rules: Vec<_> =
-        resources.iter().map(|it| json!({"apiGroups": [""], "resources": [it], "verbs": ["get"]})).collect();
+    let rules: Vec<_> = resources
+        .iter()
+        .map(|resource| json!({"apiGroups": [""], "resources": [resource], "verbs": ["get"]}))
+        .collect();
     let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "app"}, "rules": rules});
     format!("---\n{role}\n")
 }
@@ -29,7 +31,7 @@ async fn diff_preview_and_deploy_show_the_same_change() {
     for (verb, code) in [("diff", 1), ("deploy --dry-run", 0), ("deploy -y --show-diff --report r.html", 0)] {
         let ran = user.run(&format!("switchyard {verb} -f a.yaml --name diffs-same")).await;
         ran.ends(code, &["rules[0]", "secrets", "line 299", "- limit 1", "+ limit 2"]);
-        assert!(!["pods", "services", "line 200"].iter().any(|it| ran.out.contains(it)), "{}", ran.out);
+        assert!(!["pods", "services", "line 200"].iter().any(|unwanted| ran.out.contains(unwanted)), "{}", ran.out);
     }
 
     let runs = user.run("switchyard runs -o json").await.json();
@@ -68,7 +70,7 @@ async fn rotated_secret_is_in_no_output_whoever_has_created_it() {
         let ran = user.run(&format!("switchyard {line} -f a.yaml --report r.html; cat r.html")).await;
         let all = ran.out + &ran.err;
         assert!(all.contains("[redacted]") && all.contains("is gone"), "{line}: {all}");
-        assert!(!["CANARY", "ISSUERPREFIX", "SVNTVUVS"].iter().any(|it| all.contains(it)), "{line}: {all}");
+        assert!(!["CANARY", "ISSUERPREFIX", "SVNTVUVS"].iter().any(|secret| all.contains(secret)), "{line}: {all}");
     }
 }
 

@@ -73,8 +73,10 @@ async fn runs_are_listed_and_reported_later_and_no_file_has_their_secrets() {
     user.run("switchyard cancel ''").await.ends(2, &[]);
 
     assert_eq!(user.state().metadata().unwrap().permissions().mode() & 0o777, 0o700);
-    let files: Vec<_> = fs::read_dir(user.state()).unwrap().map(|it| fs::read(it.unwrap().path()).unwrap()).collect();
-    let is_anywhere = |text: &str| files.iter().any(|file| file.windows(text.len()).any(|it| it == text.as_bytes()));
+    let files: Vec<_> =
+        fs::read_dir(user.state()).unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap()).collect();
+    let is_anywhere =
+        |text: &str| files.iter().any(|file| file.windows(text.len()).any(|window| window == text.as_bytes()));
     assert!(is_anywhere(&first) && !is_anywhere("planted-secret") && !is_anywhere("cGxhbnRlZC1zZWNyZXQ"));
 }
 

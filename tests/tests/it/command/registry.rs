@@ -82,7 +82,7 @@ async fn models_route_by_kind_and_nearest_version_as_they_are_and_imported() {
 async fn an_imported_cluster_takes_its_custom_resources_and_the_summary_names_their_model() {
     let (user, namespace) = User::of(Sandbox::shared().await.unwrap().east(), "imported").await;
     let group = format!("{namespace}.example.com");
-    user.write("crd.json", &chart::definition(&group).to_string());
+    user.write("crd.json", &chart::widget_crd(&group).to_string());
     let ran = user.run(&format!("switchyard deploy -f crd.json --name {namespace} --yes")).await;
     assert!(!ran.ends(0, &[]).out.contains("MODEL"), "manifests have no models: {ran:?}");
     user.run("mkdir registry; switchyard registry import > registry/east.json")

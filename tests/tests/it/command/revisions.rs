@@ -14,11 +14,16 @@ use crate::{
 
 async fn numbers(user: &User, name: &str) -> Vec<u64> {
     let found = user.found(name).await;
-    found[0]["revisions"].as_array().into_iter().flatten().map(|it| it["number"].as_u64().unwrap()).collect()
+    found[0]["revisions"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|revision| revision["number"].as_u64().unwrap())
+        .collect()
 }
 
 async fn secrets(cluster: &Cluster, name: &str) -> usize {
-    records(cluster, name).await.iter().filter(|it| it.starts_with("Secret")).count()
+    records(cluster, name).await.iter().filter(|record| record.starts_with("Secret")).count()
 }
 
 #[tokio::test]
@@ -91,8 +96,9 @@ async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
     let path = format!("/api/v1/namespaces/{ns}/secrets");
     let all =
         api.send("GET", &format!("{path}?labelSelector=switchyard.dev/revision-of={id}"), &Value::Null).await.unwrap();
-    let mut names = all["items"].as_array().unwrap().iter().map(|it| it["metadata"]["name"].as_str().unwrap());
-    api.send("DELETE", &format!("{path}/{}", names.find(|it| it.ends_with("-2")).unwrap()), &Value::Null)
+    let mut names =
+        all["items"].as_array().unwrap().iter().map(|revision| revision["metadata"]["name"].as_str().unwrap());
+    api.send("DELETE", &format!("{path}/{}", names.find(|name| name.ends_with("-2")).unwrap()), &Value::Null)
         .await
         .unwrap();
     user.run(&format!("switchyard rollback --name {ns} --to 1 -y")).await.ends(2, &[]).notes(&["gone or damaged"]);

@@ -19,7 +19,9 @@ async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
         .for_each(|(name, text)| user.write(name, text));
     let secured = |program: Program| {
         let flags = [("--tls-client-ca", "ca"), ("--tls-cert", "cert"), ("--tls-key", "key")];
-        flags.iter().fold(program.prepare(), |it, (flag, file)| it.arg(flag).arg(user.folder.path().join(file)))
+        flags.iter().fold(program.prepare(), |preparation, (flag, file)| {
+            preparation.arg(flag).arg(user.folder.path().join(file))
+        })
     };
     let planner = secured(Program::Planner).start().await.unwrap();
     let executor = secured(Program::Executor).arg("--kubeconfig").arg(user.folder.path().join(".kube/config"));

@@ -89,7 +89,7 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
     api.send("PATCH", &format!("{path}/status"), &json!({"status": {"containerStatuses": [container]}})).await.unwrap();
     let proxy = Proxy::before(cluster).await.unwrap();
     let log = "login with canary-of-the-plan\nno such table\n";
-    proxy.add(Rule::get(&format!("{path}/log"), Fault::Answer(Canned::status(200).text(log))));
+    proxy.add(Rule::get(&format!("{path}/log"), Fault::Respond(Canned::status(200).text(log))));
     user.write("proxy", &proxy.kubeconfig().to_string());
 
     let deploy = format!(
@@ -108,7 +108,7 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
     for misleading in ["2026-01-01T00:00:15.2Z starting\n", r#"failed to open log file "/var/log/pods/4.log""#] {
         let proxy = Proxy::before(cluster).await.unwrap();
         for response in [misleading, "2026-01-01T00:00:05.9Z no such table\n"] {
-            proxy.add(Rule::get(&format!("{path}/log"), Fault::Answer(Canned::status(200).text(response))).times(1));
+            proxy.add(Rule::get(&format!("{path}/log"), Fault::Respond(Canned::status(200).text(response))).times(1));
         }
         user.write("proxy", &proxy.kubeconfig().to_string());
         user.run(&format!("switchyard status words-crash --kubeconfig proxy -n {ns}"))

@@ -52,7 +52,8 @@ async fn copy_with_another_default_namespace_leaves_the_first_alone() {
         let case = Case::new("copies").await;
         let data = object(PVC, "data", "");
         let role = case.cluster_scoped("ClusterRole");
-        let [prod, staging] = [&case.id, &case.second()].map(|it| case.of(&[&data, &role]).default_namespace(it));
+        let [prod, staging] =
+            [&case.id, &case.second()].map(|namespace| case.of(&[&data, &role]).default_namespace(namespace));
         prod.run(Succeeded).await;
         if loses_lease {
             case.api.delete(&lease(&case.id)).await;
@@ -60,7 +61,7 @@ async fn copy_with_another_default_namespace_leaves_the_first_alone() {
         }
         staging.clone().prune().expect(Succeeded, &[(&data, "OTHER_INSTANCE")]).await;
         assert!(
-            prod.run(Succeeded).await.targets().all(|it| it.attempts == 0),
+            prod.run(Succeeded).await.targets().all(|target| target.attempts == 0),
             "the copies do not overwrite each other"
         );
         for reason in ["SHARED", "OTHER_INSTANCE"] {
@@ -105,7 +106,11 @@ async fn designs_with_one_name_and_no_id_never_prune_each_other() {
         .undeploy()
         .expect(Partial, &[(&a, "IMPLAUSIBLE_PLAN"), (&b, "REMOVED"), (&space, "STILL_NEEDED")])
         .await;
-    untitled(&[&space, &b]).prune().options(|it| it.allow_prune_all = true).expect(Succeeded, &[(&a, "REMOVED")]).await;
+    untitled(&[&space, &b])
+        .prune()
+        .options(|options| options.allow_prune_all = true)
+        .expect(Succeeded, &[(&a, "REMOVED")])
+        .await;
 }
 
 #[tokio::test]
@@ -136,7 +141,11 @@ async fn plan_without_steps_prunes_nothing() {
     for request in [case.of(&[]), case.of(&[]).undeploy(), Request::of(&drawing)] {
         request.prune().expect(Partial, &[(&data, "IMPLAUSIBLE_PLAN")]).await;
     }
-    case.of(&[]).prune().options(|it| it.allow_prune_all = true).expect(Succeeded, &[(&data, "REMOVED")]).await;
+    case.of(&[])
+        .prune()
+        .options(|options| options.allow_prune_all = true)
+        .expect(Succeeded, &[(&data, "REMOVED")])
+        .await;
 }
 
 #[tokio::test]
@@ -146,7 +155,7 @@ async fn working_deployment_stays_while_its_successor_is_stalled() {
     let green = with(&case.object("Deployment", "green"), "spec replicas", 1);
     let green = with(&with(&green, "spec progressDeadlineSeconds", 1), "spec template spec nodeSelector no", "node");
     case.of(&[&blue]).run(Succeeded).await;
-    let next = case.of(&[&green]).prune().options(|it| it.require_ready = true);
+    let next = case.of(&[&green]).prune().options(|options| options.require_ready = true);
     assert_eq!(fates(&next.run(Partial).await)["blue"], "RUN_INCOMPLETE");
     // A pod that is created after the deadline counts as progress, and the Deployment is then not stalled for a moment.
     until(async || {
@@ -201,7 +210,7 @@ async fn kept_object_keeps_its_namespace_its_crd_and_what_it_depends_on() {
     ];
     case.of(&[&other]).prune().expect(Succeeded, &kept).await;
     all.undeploy()
-        .options(|it| it.delete_foreign = true)
+        .options(|options| options.delete_foreign = true)
         .expect(Succeeded, &[&kept[..], &[(&other, "REMOVED")]].concat())
         .await;
     for (object, _) in kept {
@@ -217,8 +226,11 @@ async fn keep_annotation_counts_in_the_design_alone_and_in_a_rollback() {
     case.of(&[&case.object(PVC, "old")]).run(Succeeded).await;
     case.of(&[&keep("old")]).undeploy().expect(Succeeded, &[(&keep("old"), "KEEP_ANNOTATION")]).await;
     let broken = with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["new"]);
-    let outcome =
-        case.of(&[&keep("new"), &broken]).options(|it| it.set_on_failure(OnFailure::RollBack)).run(Partial).await;
+    let outcome = case
+        .of(&[&keep("new"), &broken])
+        .options(|options| options.set_on_failure(OnFailure::RollBack))
+        .run(Partial)
+        .await;
     let result = outcome.result("new").unwrap();
     assert_eq!(
         (result.outcome(), &*result.rolled_back[0].kept.as_ref().unwrap().reason),
@@ -235,7 +247,8 @@ async fn shared_objects_pass_to_the_other_design_which_deletes_them() {
     let own = case.object("ConfigMap", "own");
     let role = object("ClusterRole", &case.second(), "");
     let second = |data: &Value| {
-        Request::of(&design(&case.second(), &[&space, data, &own])).options(|it| it.set_existing(Existing::Share))
+        Request::of(&design(&case.second(), &[&space, data, &own]))
+            .options(|options| options.set_existing(Existing::Share))
     };
     case.of(&[&space, &data, &role]).run(Succeeded).await;
     second(&data).run(Succeeded).await;
@@ -288,7 +301,7 @@ async fn dropped_secret_is_found_or_the_run_says_what_it_could_not_search() {
     let pruned = async |kubeconfig: String| {
         world.run_with(next.clone().prune().0, vec![client::kubeconfig("main", kubeconfig)]).await
     };
-    let throttle = || Rule::get("/secrets", Fault::Answer(Canned::status(429).retry_after(0)));
+    let throttle = || Rule::get("/secrets", Fault::Respond(Canned::status(429).retry_after(0)));
 
     both.run(Succeeded).await;
     proxy.add(throttle());
@@ -323,9 +336,15 @@ async fn namespace_default_is_used_by_many_designs_and_owned_by_none() {
     let first = &case.second();
     let second = &format!("{}-3", case.id);
     for id in [first, second] {
-        assert!(of(id).run(Succeeded).await.targets().all(|it| it.warnings.is_empty()));
+        assert!(of(id).run(Succeeded).await.targets().all(|target| target.warnings.is_empty()));
     }
-    assert!(of(first).run(Succeeded).await.targets().all(|it| (it.change(), it.attempts) == (Change::Unchanged, 0)));
+    assert!(
+        of(first)
+            .run(Succeeded)
+            .await
+            .targets()
+            .all(|target| (target.change(), target.attempts) == (Change::Unchanged, 0))
+    );
     of(first).undeploy().expect(Succeeded, &[(&space, "PROTECTED")]).await;
     let live = case.api.get(&space).await.unwrap();
     assert!(!live.to_string().contains(first) && live["metadata"]["labels"][LABEL].is_null(), "{live}");
@@ -355,25 +374,25 @@ async fn what_openshift_puts_into_a_namespace_does_not_keep_it() {
 }
 
 #[tokio::test]
-async fn rollback_ends_a_use_that_was_recorded_without_an_answer() {
+async fn rollback_ends_a_use_that_was_recorded_without_a_response() {
     let world = World::shared().await;
     let case = Case::new("lost-use").await;
     let data = case.object(PVC, "data");
     case.of(&[&data]).run(Succeeded).await;
     let broken = with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["data"]);
-    let request = Request::of(&design(&case.second(), &[&data, &broken])).options(|it| {
-        it.set_existing(Existing::Share);
-        it.set_on_failure(OnFailure::RollBack);
+    let request = Request::of(&design(&case.second(), &[&data, &broken])).options(|options| {
+        options.set_existing(Existing::Share);
+        options.set_on_failure(OnFailure::RollBack);
     });
     // Each of the requests in turn, so that the one with the record is among them.
-    for answered in 0..3 {
+    for responded in 0..3 {
         let proxy = Proxy::before(world.cluster()).await.unwrap();
-        proxy.add(Rule::patch("/data", Fault::Lose(Loss::Reset)).after(answered).times(1));
+        proxy.add(Rule::patch("/data", Fault::Lose(Loss::Reset)).after(responded).times(1));
         let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
         let outcome = world.run_with(request.0.clone(), access).await;
         assert_eq!(outcome.outcomes()["broken"], Outcome::Failed, "{:#?}", outcome.summary);
         let live = case.api.get(&data).await.unwrap();
-        assert!(!live.to_string().contains("users.switchyard.dev"), "{answered}: {live}");
+        assert!(!live.to_string().contains("users.switchyard.dev"), "{responded}: {live}");
     }
     case.of(&[&data]).undeploy().expect(Succeeded, &[(&data, "REMOVED")]).await;
 }
@@ -407,7 +426,7 @@ async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole
     };
 
     run(whole.clone()).await;
-    assert!(run(whole.clone().prune()).await.targets().all(|it| it.change() == Change::Unchanged));
+    assert!(run(whole.clone().prune()).await.targets().all(|target| target.change() == Change::Unchanged));
     let client = world.client().await;
     let compared = client.compare(client.plan(whole.0).await.unwrap(), access()).await.unwrap();
     assert_eq!(compared.verdict(), Succeeded, "{:#?}", compared.events);

@@ -192,7 +192,7 @@ impl History<'_> {
                 "/apis/apps/v1/deployments",
                 "/api/v1/namespaces",
             ]);
-            let throttle = Rule::get(list, Fault::Answer(Canned::status(429).retry_after(0)))
+            let throttle = Rule::get(list, Fault::Respond(Canned::status(429).retry_after(0)))
                 .whole()
                 .times(1 + self.dice.below(3) as u32);
             let proxy = proxy.insert(Proxy::before(self.sites[0].cluster).await?);

@@ -59,7 +59,9 @@ impl Run {
     /// Returns the objects that the run has deleted.
     pub(super) fn deleted(&self) -> BTreeSet<&String> {
         let lives = |key: &String, was: &Value| {
-            self.after.get(key).is_some_and(|it| it["metadata"]["uid"] == was["metadata"]["uid"] && !is_terminating(it))
+            self.after
+                .get(key)
+                .is_some_and(|live| live["metadata"]["uid"] == was["metadata"]["uid"] && !is_terminating(live))
         };
         self.before.iter().filter(|(key, was)| !is_terminating(was) && !lives(key, was)).map(|(key, _)| key).collect()
     }
@@ -69,18 +71,20 @@ impl Run {
     }
 
     fn result<'a>(&self, outcome: &'a Outcome, key: &str) -> Option<&'a v1::StepResult> {
-        outcome.results.iter().find(|it| self.plan.get(key).is_some_and(|object| object["id"] == it.step_id))
+        outcome.results.iter().find(|result| self.plan.get(key).is_some_and(|object| object["id"] == result.step_id))
     }
 
     /// Returns what an outcome says about the removal of an object.
     pub(super) fn fate(&self, outcome: &Outcome, key: &str) -> Option<String> {
         if let Some(result) = self.result(outcome, key).filter(|_| self.undeploys) {
             let target = result.targets.iter().find(|target| self.is_here(target));
-            return Some(target.map_or("WITHHELD".into(), |it| fate(it.change(), it.kept.as_ref(), it.error.as_ref())));
+            return Some(target.map_or("WITHHELD".into(), |target| {
+                fate(target.change(), target.kept.as_ref(), target.error.as_ref())
+            }));
         }
-        let left =
-            left_overs(outcome).find(|it| self.before[key]["metadata"]["uid"] == it.object.as_ref().unwrap().uid);
-        left.map(|it| fate(it.change(), it.kept.as_ref(), it.error.as_ref()))
+        let left = left_overs(outcome)
+            .find(|left_over| self.before[key]["metadata"]["uid"] == left_over.object.as_ref().unwrap().uid);
+        left.map(|left_over| fate(left_over.change(), left_over.kept.as_ref(), left_over.error.as_ref()))
     }
 
     fn is_annotated(&self, key: &str) -> bool {
@@ -88,17 +92,17 @@ impl Run {
             .get(key)
             .into_iter()
             .chain(self.plan.get(key))
-            .any(|it| it["metadata"]["annotations"][KEEP] == "keep")
+            .any(|object| object["metadata"]["annotations"][KEEP] == "keep")
     }
 
     fn has_failed(&self) -> bool {
-        self.real.results.iter().any(|it| it.outcome() != v1::Outcome::Succeeded)
+        self.real.results.iter().any(|result| result.outcome() != v1::Outcome::Succeeded)
     }
 
     /// Returns the id of the component that an object of the plan depends on.
     fn dependency(&self, object: &Value) -> Value {
-        let needed = self.plan.values().find(|it| it["metadata"]["name"] == object["dependsOn"][0]);
-        needed.map(|it| it["id"].clone()).unwrap_or_default()
+        let needed = self.plan.values().find(|planned| planned["metadata"]["name"] == object["dependsOn"][0]);
+        needed.map(|dependency| dependency["id"].clone()).unwrap_or_default()
     }
 }
 
@@ -115,13 +119,14 @@ impl Model {
     /// Reports whether a user is the run's own deployment. Under another default namespace it is, if the plan finds its namespaced
     /// objects in place: some, and none in another namespace than the planned one.
     fn is_own(&self, run: &Run, user: &User) -> bool {
-        let is_its =
-            |(key, it): &(&String, &Value)| it["metadata"]["namespace"].is_string() && self.users(key).contains(user);
+        let is_its = |(key, object): &(&String, &Value)| {
+            object["metadata"]["namespace"].is_string() && self.users(key).contains(user)
+        };
         let (planned, dropped): (Vec<_>, Vec<_>) =
             run.before.iter().filter(is_its).partition(|(key, _)| run.plan.contains_key(*key));
         let has_moved =
-            |object: &Value| run.plan.values().any(|it| it["metadata"]["name"] == object["metadata"]["name"]);
-        let is_in_place = !planned.is_empty() && !dropped.iter().any(|(_, it)| has_moved(it));
+            |object: &Value| run.plan.values().any(|planned| planned["metadata"]["name"] == object["metadata"]["name"]);
+        let is_in_place = !planned.is_empty() && !dropped.iter().any(|(_, object)| has_moved(object));
         *user == run.user || (user.0 == run.user.0 && !user.1.is_empty() && is_in_place)
     }
 
@@ -144,11 +149,14 @@ impl Model {
             let is_own = !users.is_empty() && users.iter().all(|user| self.is_own(run, user));
             ensure!(is_own, "{key} was deleted, and its users are {users:?}");
             ensure!(is_to_go(key) && !run.is_annotated(key), "{key} was deleted, and is planned or annotated");
-            let went_with = run.undeploys && deleted.iter().any(|it| holds(&run.before[*it], &run.before[key]));
+            let went_with = run.undeploys && deleted.iter().any(|holder| holds(&run.before[*holder], &run.before[key]));
             let may_prune = run.prunes && !run.plan.is_empty() && (run.undeploys || !run.has_failed());
             ensure!(run.plan.contains_key(key) || went_with || may_prune, "{key} was pruned");
-            for other in
-                run.before.keys().filter(stays).filter(|it| self.users(it) == alone && self.depends(run, it, key))
+            for other in run
+                .before
+                .keys()
+                .filter(stays)
+                .filter(|dependent| self.users(dependent) == alone && self.depends(run, dependent, key))
             {
                 let is_known = run.fate(&run.real, other).is_some();
                 ensure!(
@@ -161,7 +169,7 @@ impl Model {
         for key in run.before.keys().filter(stays).filter(|key| self.users(key).contains(&run.user)) {
             let object = &run.before[key];
             let is_asked = run.prunes || run.plan.contains_key(key);
-            let has_contents = run.after.values().chain(run.plan.values()).any(|it| holds(object, it));
+            let has_contents = run.after.values().chain(run.plan.values()).any(|content| holds(object, content));
             let fate = run.fate(&run.real, key);
             let is_justified = match fate.as_deref() {
                 // Without a prune, neither shared objects nor the kinds of a Lease that was lost without a trace are searched for.
@@ -175,7 +183,7 @@ impl Model {
                 Some("IMPLAUSIBLE_PLAN") => run.plan.is_empty(),
                 Some("FOREIGN_CONTENTS") => has_contents,
                 Some("STILL_NEEDED") => {
-                    has_contents || run.before.keys().filter(stays).any(|it| self.depends(run, it, key))
+                    has_contents || run.before.keys().filter(stays).any(|dependent| self.depends(run, dependent, key))
                 }
                 Some("REMOVED" | "NOT_OURS" | "COPY" | "POSSIBLE_COPY" | "OTHER_INSTANCE" | "IN_PLAN") => false,
                 Some(_) => run.real.verdict() != Verdict::Succeeded,
@@ -187,22 +195,25 @@ impl Model {
             .dry
             .targets()
             .filter(|target| run.is_here(target))
-            .flat_map(|it| &it.warnings)
-            .filter(|it| it.contains("go with it"))
-            .map(|it| it.clone() + ",")
+            .flat_map(|target| &target.warnings)
+            .filter(|warning| warning.contains("go with it"))
+            .map(|warning| warning.clone() + ",")
             .collect();
         let is_named = |key: &&String| {
             let metadata = &run.before[*key]["metadata"];
             let name = format!(" {}/{},", text(&metadata["namespace"]), text(&metadata["name"]));
-            run.fate(&run.dry, key).is_some_and(|it| it == "REMOVED") || warnings.contains(&name)
+            run.fate(&run.dry, key).is_some_and(|fate| fate == "REMOVED") || warnings.contains(&name)
         };
         let named: BTreeSet<_> = run.before.keys().filter(is_named).collect();
         // No dry run can know that a finalizer will hang, or whether a step fails of which it says that it cannot tell.
-        let mut errors =
-            run.real.targets().flat_map(|it| &it.error).chain(left_overs(&run.real).flat_map(|it| &it.error));
+        let mut errors = run
+            .real
+            .targets()
+            .flat_map(|target| &target.error)
+            .chain(left_overs(&run.real).flat_map(|left_over| &left_over.error));
         let is_unforeseen = errors
-            .any(|it| it.retryable && !["CANCELLED", "STILL_NEEDED"].contains(&it.reason.as_str()))
-            || (run.has_failed() && run.dry.targets().any(|it| it.outcome() == v1::Outcome::Indeterminate));
+            .any(|failure| failure.retryable && !["CANCELLED", "STILL_NEEDED"].contains(&failure.reason.as_str()))
+            || (run.has_failed() && run.dry.targets().any(|target| target.outcome() == v1::Outcome::Indeterminate));
         ensure!(
             named == deleted || (is_unforeseen && deleted.is_subset(&named)),
             "the dry run names {named:?}, the run deleted {deleted:?}"
@@ -211,7 +222,7 @@ impl Model {
     }
 
     pub(super) fn update(&mut self, run: &Run) {
-        for key in run.before.keys().filter(|key| run.fate(&run.real, key).is_some_and(|it| it == "SHARED")) {
+        for key in run.before.keys().filter(|key| run.fate(&run.real, key).is_some_and(|fate| fate == "SHARED")) {
             self.users.entry(key.clone()).or_default().remove(&run.user);
         }
         for (key, object) in run.plan.iter().filter(|_| !run.undeploys) {

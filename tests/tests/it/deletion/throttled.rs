@@ -17,7 +17,10 @@ fn results(outcome: &Outcome) -> BTreeSet<String> {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let targets = outcome.results.iter().flat_map(|result| {
         let name = &result.component.as_ref().unwrap().name;
-        result.targets.iter().map(move |it| format!("{name}: {:?} {:?} {:?}", it.outcome(), it.change(), it.warnings))
+        result
+            .targets
+            .iter()
+            .map(move |target| format!("{name}: {:?} {:?} {:?}", target.outcome(), target.change(), target.warnings))
     });
     targets.chain([format!("{:?} {:?}", fates(outcome), outcome.summary.warnings)]).collect()
 }
@@ -37,7 +40,7 @@ async fn life_cycle(cluster: &Cluster, throttled: Option<u32>) -> (Vec<BTreeSet<
         proxy.clear();
         proxy.forget();
         if let Some(number) = throttled {
-            proxy.add(Rule::any("/", Fault::Answer(Canned::status(429).retry_after(0))).after(number).times(1));
+            proxy.add(Rule::any("/", Fault::Respond(Canned::status(429).retry_after(0))).after(number).times(1));
         }
         let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
         all.push(results(&World::shared().await.run_with(request.0, access).await));

@@ -153,7 +153,7 @@ async fn pending_release_is_reported_and_left_alone() {
 /// Case 100: objects that do not belong to helm are not taken over.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn objects_that_are_there_without_helms_marks_are_not_taken_over() {
+async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_over() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_there").await;
     let first = Design::new().config_map("settings", &namespace, &[]);

@@ -18,14 +18,14 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
     let namespace = namespace("charts_hosts").await;
     let host = stand.host().await;
     let cases = [
-        ("silent", host.answer("silent.tgz", Serving::Silence), "it took longer than"),
-        ("slow", host.answer("slow.tgz", Serving::Drip), "it took longer than"),
-        ("loop", host.answer("loop.tgz", Serving::Loop), "stopped after 10 redirects"),
+        ("silent", host.respond_with("silent.tgz", Serving::Silence), "it took longer than"),
+        ("slow", host.respond_with("slow.tgz", Serving::Drip), "it took longer than"),
+        ("loop", host.respond_with("loop.tgz", Serving::Loop), "stopped after 10 redirects"),
         ("missing", host.url("missing.tgz"), "404 Not Found"),
         // Case 349. A name that never resolves (RFC 6761), because Go uses no proxy for loopback.
         (
             "plain",
-            host.answer("plain.tgz", Serving::To("http://charts.invalid/x.tgz".into())),
+            host.respond_with("plain.tgz", Serving::To("http://charts.invalid/x.tgz".into())),
             "it redirects to http://",
         ),
     ];
@@ -54,8 +54,8 @@ async fn host_without_time_is_asked_again() {
     let name = unique("busy");
     let (path, _folder) = Chart::new(&name).config_map("settings", "a").package().await.unwrap();
     let bytes = Bytes::from(std::fs::read(path).unwrap());
-    let soon = host.answer("soon.tgz", Serving::Busy(2, bytes.clone()));
-    let never = host.answer("never.tgz", Serving::Busy(usize::MAX, bytes));
+    let soon = host.respond_with("soon.tgz", Serving::Busy(2, bytes.clone()));
+    let never = host.respond_with("never.tgz", Serving::Busy(usize::MAX, bytes));
     let design = Design::new().needs("soon", "a", &namespace, &[]).needs("never", "b", &namespace, &[]);
     let outcome = stand.run(deploy(&design, &["east"], &[("soon", &soon, ""), ("never", &never, "")])).await;
     assert_eq!(need(&outcome, "a", "east").outcome(), v1::Outcome::Succeeded, "{outcome:#?}");
@@ -84,11 +84,11 @@ async fn archive_of_another_version_than_the_registry_names_is_refused() {
 
 /// Case 106: an endless answer is stopped by helm's memory limit.
 #[tokio::test]
-async fn endless_answer_is_ended_by_its_size() {
+async fn endless_response_is_ended_by_its_size() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_endless").await;
     let host = stand.host().await;
-    let url = host.answer("endless.tgz", Serving::Endless);
+    let url = host.respond_with("endless.tgz", Serving::Endless);
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
     let (reason, message) = failure(&outcome, "a");
@@ -140,7 +140,7 @@ async fn hostile_archive_is_refused() {
         ("html", Bytes::from_static(b"<html>nothing here</html>"), "cannot be read as a chart"),
     ];
     let served: Vec<_> =
-        cases.iter().map(|(name, bytes, _)| (*name, host.answer(name, Serving::Bytes(bytes.clone())))).collect();
+        cases.iter().map(|(name, bytes, _)| (*name, host.respond_with(name, Serving::Bytes(bytes.clone())))).collect();
     let models: Vec<_> = served.iter().map(|(name, url)| (*name, url.as_str(), "")).collect();
     let design = models.iter().fold(Design::new(), |design, (name, ..)| design.needs(name, name, &namespace, &[]));
     let outcome = stand.run(deploy(&design, &["east"], &models)).await;

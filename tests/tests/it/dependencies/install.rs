@@ -51,11 +51,11 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
         assert_eq!(records.count(), 2, "one install a chart");
         let first = |wanted: &str| events.iter().position(|event| event.is_write() && event.uri.contains(wanted));
         // Helm 4.2 creates a definition with a POST, whose path lacks the name.
-        let definition = events.iter().position(|event| {
+        let crd = events.iter().position(|event| {
             let names_it = event.object.as_ref().is_some_and(|object| object.name == format!("widgets.{group}"));
             event.is_write() && event.is_about("customresourcedefinitions", "") && names_it
         });
-        assert!(definition.is_some() && definition < first(&format!("/{namespace}/widgets/")), "{definition:?}");
+        assert!(crd.is_some() && crd < first(&format!("/{namespace}/widgets/")), "{crd:?}");
     }
     assert_eq!(host.asked(&format!("{other}-1.0.0.tgz")), 1, "one fetch a run");
 
@@ -157,7 +157,7 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
 /// Case 99: helm does not change existing definitions, which is reported.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn upgrade_leaves_definitions_as_they_are_and_says_so() {
+async fn upgrade_leaves_crds_as_they_are_and_says_so() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_definitions").await;
     let name = unique("definitions");

@@ -87,7 +87,7 @@ async fn chart_url_without_a_file_name_leaves_nothing_on_disk() {
     let name = unique("slash");
     let (path, _folder) = Chart::new(&name).config_map("settings", "a").package().await.unwrap();
     let bytes = Bytes::from(std::fs::read(path).unwrap());
-    let serve = |file: &str| host.answer(file, Serving::Bytes(bytes.clone()));
+    let serve = |file: &str| host.respond_with(file, Serving::Bytes(bytes.clone()));
     let cases = [("root", serve(""), true), ("up", serve("charts/%2e%2e"), true), ("slash", serve("charts/"), false)];
     let models: Vec<_> = cases.iter().map(|(name, url, _)| (*name, url.as_str(), "")).collect();
     let design = models.iter().fold(Design::new(), |design, (name, ..)| design.needs(name, name, &namespace, &[]));

@@ -21,24 +21,24 @@ fn widget(model: &str, group: &str, namespace: &str) -> Design {
     Design::new().of_model(model, "widget", (&format!("{group}/v1"), "Widget"), &[], &body)
 }
 
-async fn definitions(cluster: &Cluster) -> Api<CustomResourceDefinition> {
+async fn crds(cluster: &Cluster) -> Api<CustomResourceDefinition> {
     Api::all(cluster.client().await.unwrap())
 }
 
 /// Creates a definition on the cluster that differs from the charts'.
 async fn define(cluster: &Cluster, group: &str) -> CustomResourceDefinition {
-    let mut definition = chart::definition(group);
-    definition["spec"]["names"]["shortNames"] = json!(["mine"]);
+    let mut crd = chart::widget_crd(group);
+    crd["spec"]["names"]["shortNames"] = json!(["mine"]);
     let name = format!("widgets.{group}");
     let params = PatchParams::apply("somebody");
-    let api = definitions(cluster).await;
-    api.patch(&name, &params, &Patch::Apply(&definition)).await.unwrap()
+    let api = crds(cluster).await;
+    api.patch(&name, &params, &Patch::Apply(&crd)).await.unwrap()
 }
 
 /// Cases 101, 341: helm leaves definitions behind when it removes a release, and clusters have some of their own.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn definitions_are_no_proof_of_a_chart() {
+async fn crds_are_no_proof_of_a_chart() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_again").await;
     let name = unique("widgets");
@@ -52,13 +52,13 @@ async fn definitions_are_no_proof_of_a_chart() {
         assert_eq!(installed.change(), Change::Created, "round {round}: {installed:#?}");
         let outcome = stand.run(removing(&request)).await;
         assert_eq!(need(&outcome, "widget", "east").change(), Change::Removed);
-        assert!(definitions(stand.pair.world.east()).await.get(&format!("widgets.{group}")).await.is_ok());
+        assert!(crds(stand.pair.world.east()).await.get(&format!("widgets.{group}")).await.is_ok());
     }
 }
 
 /// Case 341: existing definitions of a chart stay unchanged, missing ones are added, and an upgrade continues from there.
 #[tokio::test]
-async fn definitions_that_are_there_stay_as_they_are() {
+async fn crds_that_are_there_stay_as_they_are() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_defined").await;
     let name = unique("widgets");
@@ -67,7 +67,7 @@ async fn definitions_that_are_there_stay_as_they_are() {
     let east = stand.pair.world.east();
     let before = define(east, &group).await;
     let chart = |version: &str, value: &str| {
-        let second = chart::definition(&second).to_string();
+        let second = chart::widget_crd(&second).to_string();
         let chart = Chart::new(&name).version(version).widgets(&group).file("crds/second.yaml", second);
         chart.config_map("settings", value)
     };
@@ -81,7 +81,7 @@ async fn definitions_that_are_there_stay_as_they_are() {
     let upgraded = need(&outcome, "widget", "east");
     assert_eq!((upgraded.outcome(), upgraded.change()), (Outcome::Succeeded, Change::Configured), "{upgraded:#?}");
     assert_eq!(get(east, &namespace, "settings").await.unwrap().data.unwrap()["value"], "new");
-    let api = definitions(east).await;
+    let api = crds(east).await;
     let after = api.get(&format!("widgets.{group}")).await.unwrap();
     assert_eq!(after.spec, before.spec);
     assert!(api.get(&format!("widgets.{second}")).await.is_ok());
@@ -90,7 +90,7 @@ async fn definitions_that_are_there_stay_as_they_are() {
 /// Case 341: definitions that belong to a release are not taken over; their owner is reported.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn definition_of_another_release_or_of_none_is_reported_by_its_name() {
+async fn crd_of_another_release_or_of_none_is_reported_by_its_name() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_owned").await;
     let other = unique("other");
@@ -214,7 +214,7 @@ async fn release_is_found_again_after_an_upgrade_and_removed() {
         let chart = Chart::new(&name).version(version).config_map("settings", version);
         let (path, _folder) = chart.package().await.unwrap();
         let file = format!("download/{name}-{version}/{name}-{version}.tgz");
-        host.answer(&file, chart::Serving::Bytes(std::fs::read(path).unwrap().into()))
+        host.respond_with(&file, chart::Serving::Bytes(std::fs::read(path).unwrap().into()))
     };
     let old = serve("1.0.0").await;
     let new = serve("1.1.0").await;

@@ -46,13 +46,13 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let host = stand.host().await;
     let (path, _folder) = Chart::new(&second).config_map("second", "a").package().await.unwrap();
     let bytes = Bytes::from(std::fs::read(path).unwrap());
-    let wrong = host.answer("other.tgz", Serving::Guarded(bytes.clone(), format!("robot:{PASSWORD}")));
+    let wrong = host.respond_with("other.tgz", Serving::Guarded(bytes.clone(), format!("robot:{PASSWORD}")));
     let wrong = wrong.replace("https://", &format!("https://robot:{ENCODED}@")).replace("canary-", "canary-wrong-");
     let third = unique("signed");
     let (path, _folder) = Chart::new(&third).config_map("third", "a").package().await.unwrap();
-    let signed = host.answer("signed.tgz", Serving::Bytes(std::fs::read(path).unwrap().into()));
+    let signed = host.respond_with("signed.tgz", Serving::Bytes(std::fs::read(path).unwrap().into()));
     let signed = format!("{signed}?X-Amz-Signature={SIGNATURE}");
-    let https = host.answer("basic.tgz", Serving::Guarded(bytes, format!("robot:{PASSWORD}")));
+    let https = host.respond_with("basic.tgz", Serving::Guarded(bytes, format!("robot:{PASSWORD}")));
     let https = https.replace("https://", &format!("https://robot:{ENCODED}@"));
     let hook = unique("hook");
     let hook = stand.registry.push(&Chart::new(&hook).endless_hook()).await.unwrap();

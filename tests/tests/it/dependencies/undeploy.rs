@@ -71,7 +71,7 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
 /// others.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn release_stays_while_its_definitions_hold_objects_of_others() {
+async fn release_stays_while_its_crds_hold_objects_of_others() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_foreign").await;
     let name = unique("operator");

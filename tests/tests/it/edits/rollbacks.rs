@@ -13,10 +13,10 @@ use crate::{
 
 /// Returns a request for these objects that requires readiness and rolls back.
 fn atomic(id: &str, objects: &[&Value], seconds: u64) -> Request {
-    Request::of(&design(id, objects)).options(|it| {
-        it.require_ready = true;
-        it.set_on_failure(OnFailure::RollBack);
-        it.step_timeout = std::time::Duration::from_secs(seconds).try_into().ok();
+    Request::of(&design(id, objects)).options(|options| {
+        options.require_ready = true;
+        options.set_on_failure(OnFailure::RollBack);
+        options.step_timeout = std::time::Duration::from_secs(seconds).try_into().ok();
     })
 }
 
@@ -79,7 +79,7 @@ async fn field_that_only_the_new_version_of_a_kind_has_is_rolled_back_too() {
     let before = api.get(&new).await.unwrap();
 
     let request = Request::of(&design(&id, &[&new, &broken(&new)]));
-    let outcome = request.options(|it| it.set_on_failure(OnFailure::RollBack)).run(Verdict::Failed).await;
+    let outcome = request.options(|options| options.set_on_failure(OnFailure::RollBack)).run(Verdict::Failed).await;
 
     assert_eq!(row(&outcome, "w").outcome(), Outcome::RolledBack, "{}", row(&outcome, "w").because);
     assert_eq!(api.get(&new).await.unwrap()["spec"], before["spec"]);
@@ -108,12 +108,14 @@ async fn fields_that_were_taken_over_and_removed_go_back_to_their_manager() {
     let before = maps.patch("c", &PatchParams::apply("helm"), &Patch::Apply(theirs)).await.unwrap();
 
     let request = atomic(&id, &[&ours, &broken(&ours)], LIMIT.as_secs());
-    let outcome = request.options(|it| it.take_over_managers = vec!["helm".into()]).run(Verdict::Failed).await;
+    let outcome =
+        request.options(|options| options.take_over_managers = vec!["helm".into()]).run(Verdict::Failed).await;
 
     assert_eq!(row(&outcome, "c").outcome(), Outcome::RolledBack, "{}", row(&outcome, "c").because);
-    let state = |it: ConfigMap| {
-        let owners = it.metadata.managed_fields.into_iter().flatten().map(|entry| (entry.manager, entry.fields_v1));
-        (it.data, it.metadata.labels, it.metadata.annotations, owners.collect::<Vec<_>>())
+    let state = |config_map: ConfigMap| {
+        let owners =
+            config_map.metadata.managed_fields.into_iter().flatten().map(|entry| (entry.manager, entry.fields_v1));
+        (config_map.data, config_map.metadata.labels, config_map.metadata.annotations, owners.collect::<Vec<_>>())
     };
     assert_eq!(state(maps.get("c").await.unwrap()), state(before));
 }

@@ -99,7 +99,7 @@ fn spec(kind: &str, [a, b, c, d, e, f]: [usize; CHOICES]) -> (&'static str, Valu
 fn without_nulls(value: Value) -> Value {
     match value {
         Value::Object(map) => {
-            map.into_iter().filter(|it| !it.1.is_null()).map(|(key, it)| (key, without_nulls(it))).collect()
+            map.into_iter().filter(|entry| !entry.1.is_null()).map(|(key, field)| (key, without_nulls(field))).collect()
         }
         Value::Array(items) => items.into_iter().map(without_nulls).collect(),
         value => value,

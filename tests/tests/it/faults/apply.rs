@@ -265,8 +265,8 @@ async fn a_namespace_that_is_being_terminated_is_waited_for() {
     );
     let gone =
         Canned::refusal(404, "NotFound", "namespaces \"x\" not found", json!({"name": "x", "kind": "namespaces"}));
-    stage.east.add(Rule::patch("/map", Fault::Answer(terminating)).times(5));
-    stage.east.add(Rule::patch("/map", Fault::Answer(gone)).times(2));
+    stage.east.add(Rule::patch("/map", Fault::Respond(terminating)).times(5));
+    stage.east.add(Rule::patch("/map", Fault::Respond(gone)).times(2));
     let draft = Draft::on(&["east"]).apply("namespace", &[], &namespace(&stage.namespace)).apply(
         "map",
         &["namespace"],
@@ -307,7 +307,7 @@ async fn a_namespace_that_stays_terminating_fails_what_needs_it() {
 async fn missing_rights_are_not_tried_again() {
     let stage = Stage::set("no-rights").await;
     let forbidden = Canned::refusal(403, "Forbidden", "configmaps \"map\" is forbidden: no", Value::Null);
-    stage.east.add(Rule::patch("/map", Fault::Answer(forbidden)));
+    stage.east.add(Rule::patch("/map", Fault::Respond(forbidden)));
     let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
 
     let outcome = stage.run(&draft).await;
@@ -328,7 +328,7 @@ async fn what_is_too_large_is_reported_and_what_is_not_is_applied() {
     };
     let group = format!("{}.example.com", stage.namespace);
     let description = "x".repeat(900 * 1024);
-    let definition = json!({
+    let crd = json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("widgets.{group}")},
         "spec": {
@@ -339,7 +339,7 @@ async fn what_is_too_large_is_reported_and_what_is_not_is_applied() {
         },
     });
     let draft = Draft::on(&["east"])
-        .apply("definition", &[], &definition)
+        .apply("definition", &[], &crd)
         .apply("fits", &[], &map("fits", 900 * 1024))
         .apply("object", &[], &map("object", 1_200 * 1024))
         .apply("database", &[], &map("database", 1_600 * 1024))
@@ -417,7 +417,7 @@ async fn fields_that_kubectl_apply_left_behind_are_named() {
     let outcome = stage.run(&Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"))).await;
     assert_applied(&outcome, "map", Change::Configured);
     let warnings = &outcome.target("map", "east").unwrap().warnings;
-    let named = |it: &String| it.contains("kubectl-client-side-apply") && it.contains("data.old");
+    let named = |warning: &String| warning.contains("kubectl-client-side-apply") && warning.contains("data.old");
     assert!(warnings.iter().any(named), "{warnings:?}");
 }
 
@@ -443,19 +443,25 @@ async fn fields_that_kubectl_apply_left_behind_go_when_conflicts_are_forced() {
 
     let asked = stage.run(&draft.clone().dry_run()).await;
     let warnings = &asked.target("map", "east").unwrap().warnings;
-    assert!(warnings.iter().any(|it| it.contains("would be taken over and removed: data.old")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|warning| warning.contains("would be taken over and removed: data.old")),
+        "{warnings:?}"
+    );
 
     let outcome = stage.run(&draft).await;
 
     assert_applied(&outcome, "map", Change::Configured);
     let warnings = &outcome.target("map", "east").unwrap().warnings;
-    assert!(warnings.iter().any(|it| it.contains("taken over and removed: data.old")), "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.contains("taken over and removed: data.old")), "{warnings:?}");
     let object = stage.object("v1/configmaps", "map").await.unwrap();
     assert_eq!(object["data"], json!({"key": "value", "another": "y"}));
     assert_eq!(object["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"], Value::Null);
     let managers: Vec<_> =
-        object["metadata"]["managedFields"].as_array().unwrap().iter().map(|it| &it["manager"]).collect();
-    assert!(managers.len() == 2 && managers.iter().all(|it| *it != "kubectl-client-side-apply"), "{managers:?}");
+        object["metadata"]["managedFields"].as_array().unwrap().iter().map(|entry| &entry["manager"]).collect();
+    assert!(
+        managers.len() == 2 && managers.iter().all(|manager| *manager != "kubectl-client-side-apply"),
+        "{managers:?}"
+    );
     let again = stage.run(&draft).await;
     assert_applied(&again, "map", Change::Unchanged);
     assert!(again.target("map", "east").unwrap().warnings.is_empty());

@@ -48,7 +48,7 @@ async fn failed_on_one_cluster_is_failed_and_says_where() {
     let stage = Stage::set("one-denies").await;
     let denied =
         Canned::refusal(403, "Forbidden", "configmaps \"first\" is forbidden: not here", serde_json::Value::Null);
-    stage.west.add(Rule::patch("/first", Fault::Answer(denied)));
+    stage.west.add(Rule::patch("/first", Fault::Respond(denied)));
     let draft = Draft::on(&["east", "west"])
         .apply("first", &[], &stage.config_map("first"))
         .apply("second", &["first"], &stage.config_map("second"))
@@ -96,7 +96,7 @@ async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
     let gone = Proxy::before(west).await.unwrap();
     gone.close();
     let web_page = Proxy::before(west).await.unwrap();
-    web_page.add(Rule::any("/", Fault::Answer(Canned::status(200).text("<html>welcome</html>"))));
+    web_page.add(Rule::any("/", Fault::Respond(Canned::status(200).text("<html>welcome</html>"))));
     let slammed = Proxy::before(west).await.unwrap();
     slammed.slam();
     let named = |proxy: &Proxy, name: &str| {
@@ -232,7 +232,7 @@ async fn a_slow_cluster_does_not_hold_up_the_others() {
 
     let of = |cluster: &str, outcome: &client::Outcome| {
         let target = Some(target_result::Target::Cluster(cluster.to_owned()));
-        outcome.targets().filter(|it| it.target == target).count()
+        outcome.targets().filter(|result| result.target == target).count()
     };
     let east_first = |reported: &client::Outcome| {
         // Everything for east is done and reported before west has answered once.
@@ -331,7 +331,7 @@ async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
 async fn credentials_that_expire_are_named_and_not_tried_again() {
     let stage = Stage::set("expires").await;
     let unauthorised = Canned::refusal(401, "Unauthorized", "Unauthorized", serde_json::Value::Null);
-    stage.west.add(Rule::any("/configmaps/", Fault::Answer(unauthorised)).after(2));
+    stage.west.add(Rule::any("/configmaps/", Fault::Respond(unauthorised)).after(2));
     let draft = many(&stage, &["east", "west"], 6).options(|options| options.max_in_flight = 1);
 
     let outcome = stage.run(&draft).await;
@@ -392,7 +392,8 @@ async fn a_run_says_which_clusters_it_found() {
     let outcome = stage.run(&draft).await;
 
     let Some(Event::RunStarted(started)) = &outcome.events[0].event else { panic!("{:?}", outcome.events[0]) };
-    let found: Vec<_> = started.clusters.iter().map(|it| (it.name.as_str(), it.server.clone())).collect();
+    let found: Vec<_> =
+        started.clusters.iter().map(|cluster| (cluster.name.as_str(), cluster.server.clone())).collect();
     assert_eq!(found, [("east", stage.east.url()), ("west", stage.west.url())]);
     assert!(started.clusters.iter().all(|cluster| cluster.version.starts_with("v1.")), "{started:?}");
     assert_applied(&outcome, "map", Change::Created);

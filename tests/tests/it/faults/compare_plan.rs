@@ -23,7 +23,7 @@ impl Shop {
 
     fn plan(&self, names: &[&str]) -> Draft {
         names.iter().fold(Draft::on(&["east"]).design(&self.stage.design_id()), |draft, name| {
-            draft.apply(name, &[], &marked(&self.stage, name))
+            draft.apply(name, &[], &owned_config_map(&self.stage, name))
         })
     }
 
@@ -46,8 +46,8 @@ impl Shop {
     }
 }
 
-fn marked(stage: &Stage, name: &str) -> Value {
-    let mut object = stage.marked(stage.config_map(name), name);
+fn owned_config_map(stage: &Stage, name: &str) -> Value {
+    let mut object = stage.with_ownership_metadata(stage.config_map(name), name);
     object["metadata"]["annotations"]["design.meshery.io/version"] = json!("0.0.1");
     object
 }
@@ -152,8 +152,8 @@ async fn comparison_needs_no_more_than_the_right_to_read() {
     shop.stage.run(&draft).await;
     shop.edit("b", "by hand").await;
     let forbidden = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    shop.stage.east.add(Rule::patch("/configmaps/", Fault::Answer(forbidden.clone())));
-    let listing = Rule::get("/configmaps", Fault::Answer(forbidden));
+    shop.stage.east.add(Rule::patch("/configmaps/", Fault::Respond(forbidden.clone())));
+    let listing = Rule::get("/configmaps", Fault::Respond(forbidden));
     let compared = shop.compare(&draft).await;
     target(&compared, "a", Standing::AsAsked);
     let differs = target(&compared, "b", Standing::Differs);
@@ -161,7 +161,7 @@ async fn comparison_needs_no_more_than_the_right_to_read() {
     assert!(differs.warnings.iter().any(|warning| warning.contains("field by field")), "{differs:?}");
 
     // A field that the design no longer has would be removed.
-    let mut object = marked(&shop.stage, "a");
+    let mut object = owned_config_map(&shop.stage, "a");
     object["data"] = json!({"other": "x"});
     let next = Draft::on(&["east"]).design(&shop.stage.design_id()).apply("a", &[], &object);
     let compared = shop.compare(&next).await;

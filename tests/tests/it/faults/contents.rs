@@ -14,22 +14,22 @@ use switchyard_tests::{
 
 use super::stage::{Stage, assert_failed, check, config_map, eventually, within};
 
-fn marked(stage: &Stage, mut object: Value) -> Value {
+fn with_ownership_label(stage: &Stage, mut object: Value) -> Value {
     object["metadata"]["labels"] = json!({"design.meshery.io/id": stage.design_id()});
     object
 }
 
 fn namespace(stage: &Stage, name: &str) -> Value {
-    marked(stage, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}))
+    with_ownership_label(stage, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}))
 }
 
-fn definition(stage: &Stage, group: &str, plural: &str, version: &Value) -> Value {
+fn crd(stage: &Stage, group: &str, plural: &str, version: &Value) -> Value {
     let kind = format!("{}{}", plural[..1].to_uppercase(), &plural[1..plural.len() - 1]);
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
     let mut version = version.clone();
     version["schema"] = schema;
     version["storage"] = json!(true);
-    marked(
+    with_ownership_label(
         stage,
         json!({
             "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
@@ -42,7 +42,7 @@ fn definition(stage: &Stage, group: &str, plural: &str, version: &Value) -> Valu
     )
 }
 
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// Returns a new namespace with the design's mark, and the plan that undeploys it.
 async fn with_namespace(stage: &Stage) -> (String, Draft) {
@@ -80,8 +80,13 @@ async fn served(stage: &Stage, group: &str, plural: &str) {
             .unwrap();
         let all = stage.world.east().client().await.unwrap().request::<Value>(request).await.unwrap();
         let groups = all["items"].as_array().unwrap().iter();
-        let versions = groups.filter(|it| it["metadata"]["name"] == group).flat_map(|it| it["versions"].as_array());
-        versions.flatten().flat_map(|it| it["resources"].as_array()).flatten().any(|it| it["resource"] == plural)
+        let versions =
+            groups.filter(|listed| listed["metadata"]["name"] == group).flat_map(|group| group["versions"].as_array());
+        versions
+            .flatten()
+            .flat_map(|version| version["resources"].as_array())
+            .flatten()
+            .any(|resource| resource["resource"] == plural)
     })
     .await;
 }
@@ -104,7 +109,7 @@ async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
     hide_custom_kinds(&stage);
     let (name, down) = with_namespace(&stage).await;
     stream::iter(0..505)
-        .map(|ix| marked(&stage, config_map(&name, &format!("own-{ix}"))))
+        .map(|ix| with_ownership_label(&stage, config_map(&name, &format!("own-{ix}"))))
         .for_each_concurrent(16, |object| {
             let stage = &stage;
             let name = &name;
@@ -121,7 +126,7 @@ async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
     let pages = || stage.east.count(|seen| seen.path == list);
     assert_eq!(pages(), 2);
     let expired = Canned::refusal(410, "Expired", "The provided continue parameter is too old", Value::Null);
-    stage.east.add(Rule::get(&list, Fault::Answer(expired)).whole().after(1).times(1));
+    stage.east.add(Rule::get(&list, Fault::Respond(expired)).whole().after(1).times(1));
     assert_kept(&stage, &stage.run(&down).await, "namespace", &texts);
     assert_eq!(pages(), 6, "the first page, 410, both pages again");
 }
@@ -134,8 +139,8 @@ async fn a_kind_outside_its_groups_preferred_version_keeps_a_namespace() {
     let group = format!("{}.example.com", stage.namespace);
     let east = stage.world.east();
     for (plural, version) in [("moderns", "v1"), ("legacies", "v1alpha1")] {
-        let object = definition(&stage, &group, plural, &json!({"name": version, "served": true}));
-        stage.deployed(DEFINITIONS, &object).await;
+        let object = crd(&stage, &group, plural, &json!({"name": version, "served": true}));
+        stage.deployed(CRDS, &object).await;
         served(&stage, &group, plural).await;
     }
     let legacy = json!({"apiVersion": format!("{group}/v1alpha1"), "kind": "Legacie", "metadata": {"name": "filter"}});
@@ -153,12 +158,12 @@ fn owned_by(mut object: Value, owner: &Value) -> Value {
 
 /// Case 203: owned objects of a definition's kind count, because their owners are not deleted with it.
 #[tokio::test]
-async fn owned_objects_keep_a_definition() {
+async fn owned_objects_keep_a_crd() {
     let stage = Stage::set("owned-kind").await;
     let east = stage.world.east();
     let group = format!("{}.example.com", stage.namespace);
-    let widgets = definition(&stage, &group, "widgets", &json!({"name": "v1", "served": true}));
-    stage.deployed(DEFINITIONS, &widgets).await;
+    let widgets = crd(&stage, &group, "widgets", &json!({"name": "v1", "served": true}));
+    stage.deployed(CRDS, &widgets).await;
     served(&stage, &group, "widgets").await;
     let mut owner = create_config_map(&stage, &stage.namespace, &stage.config_map("theirs")).await;
     owner["apiVersion"] = json!("v1");
@@ -215,13 +220,13 @@ async fn what_cannot_be_listed_is_not_taken_for_empty() {
     let (name, down) = with_namespace(&stage).await;
     let page = || Canned::status(404).text("<html>not found</html>");
     let welcome = || Canned::status(200).text("{}");
-    let stale: Arc<dyn Fn(&mut Canned) + Send + Sync> = Arc::new(|answer: &mut Canned| {
-        let text = String::from_utf8_lossy(answer.body()).replacen("\"Current\"", "\"Stale\"", 1);
-        *answer = answer.clone().text(text);
+    let stale: Arc<dyn Fn(&mut Canned) + Send + Sync> = Arc::new(|response: &mut Canned| {
+        let text = String::from_utf8_lossy(response.body()).replacen("\"Current\"", "\"Stale\"", 1);
+        *response = response.clone().text(text);
     });
     let faults = [
-        Rule::get(&format!("/namespaces/{name}/configmaps"), Fault::Answer(page())),
-        Rule::get(&format!("/namespaces/{name}/configmaps"), Fault::Answer(welcome())),
+        Rule::get(&format!("/namespaces/{name}/configmaps"), Fault::Respond(page())),
+        Rule::get(&format!("/namespaces/{name}/configmaps"), Fault::Respond(welcome())),
         Rule::get("/apis", Fault::Alter(stale)).whole(),
     ];
     for fault in faults {
@@ -235,14 +240,14 @@ async fn what_cannot_be_listed_is_not_taken_for_empty() {
 
 /// Case 204: a definition that serves no version may have objects that cannot be listed.
 #[tokio::test]
-async fn a_definition_that_serves_no_version_is_kept() {
+async fn a_crd_that_serves_no_version_is_kept() {
     let stage = Stage::set("unserved").await;
     let group = format!("{}.example.com", stage.namespace);
-    let mut object = definition(&stage, &group, "widgets", &json!({"name": "v1", "served": true}));
-    stage.deployed(DEFINITIONS, &object).await;
+    let mut object = crd(&stage, &group, "widgets", &json!({"name": "v1", "served": true}));
+    stage.deployed(CRDS, &object).await;
     served(&stage, &group, "widgets").await;
     object["spec"]["versions"][0]["served"] = json!(false);
-    stage.seize_as("somebody", &format!("{DEFINITIONS}/widgets.{group}"), &object).await;
+    stage.seize_as("somebody", &format!("{CRDS}/widgets.{group}"), &object).await;
     let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().step_timeout(60_000).apply(
         "definition",
         &[],
@@ -253,7 +258,7 @@ async fn a_definition_that_serves_no_version_is_kept() {
 
     // The first read is that of the metadata.
     let refusal = Canned::refusal(403, "Forbidden", "the proxy allows only metadata", Value::Null);
-    stage.east.add(Rule::get(&format!("{DEFINITIONS}/widgets.{group}"), Fault::Answer(refusal)).after(1));
+    stage.east.add(Rule::get(&format!("{CRDS}/widgets.{group}"), Fault::Respond(refusal)).after(1));
     let texts = ["is kept", "cannot be read", "the proxy allows only metadata"];
     assert_failed(&stage.run(&down).await, "definition", "API_UNAVAILABLE", &texts);
     assert_eq!(deletes(&stage), 0);
@@ -268,8 +273,8 @@ async fn a_definition_that_serves_no_version_is_kept() {
 async fn kinds_that_nobody_can_delete_are_in_nobodys_way() {
     let stage = Stage::set("views").await;
     let (_, down) = with_namespace(&stage).await;
-    let alter: Arc<dyn Fn(&mut Canned) + Send + Sync> = Arc::new(|answer: &mut Canned| {
-        let mut all: Value = serde_json::from_slice(answer.body()).unwrap();
+    let alter: Arc<dyn Fn(&mut Canned) + Send + Sync> = Arc::new(|response: &mut Canned| {
+        let mut all: Value = serde_json::from_slice(response.body()).unwrap();
         let view = json!({
             "resource": "packagemanifests", "scope": "Namespaced", "verbs": ["get", "list"],
             "responseKind": {"group": "packages.example", "version": "v1", "kind": "PackageManifest"},
@@ -278,14 +283,14 @@ async fn kinds_that_nobody_can_delete_are_in_nobodys_way() {
             "metadata": {"name": "packages.example"},
             "versions": [{"version": "v1", "freshness": "Current", "resources": [view]}],
         }));
-        *answer = answer.clone().text(all.to_string());
+        *response = response.clone().text(all.to_string());
     });
     stage.east.add(Rule::get("/apis", Fault::Alter(alter)).whole());
     let list = json!({
         "kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1", "metadata": {},
         "items": [{"metadata": {"name": "catalog"}}],
     });
-    stage.east.add(Rule::get("/apis/packages.example", Fault::Answer(Canned::status(200).json(&list))));
+    stage.east.add(Rule::get("/apis/packages.example", Fault::Respond(Canned::status(200).json(&list))));
     run_until_delete(&stage, down).await;
     assert_eq!(deletes(&stage), 1, "the namespace is deleted");
 }

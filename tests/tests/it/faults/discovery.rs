@@ -19,7 +19,7 @@ fn own_group(stage: &Stage) -> String {
     format!("{}.example.com", stage.namespace)
 }
 
-fn definition(group: &str, plural: &str, kind: &str) -> Value {
+fn crd(group: &str, plural: &str, kind: &str) -> Value {
     let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
@@ -50,7 +50,7 @@ fn cluster_role(name: &str) -> Value {
 #[tokio::test]
 async fn a_dead_group_fails_its_own_components_only() {
     let stage = Stage::set("dead-group").await;
-    stage.east.add(Rule::any("/apis/metrics.k8s.io", Fault::Answer(Canned::status(503).text("service unavailable"))));
+    stage.east.add(Rule::any("/apis/metrics.k8s.io", Fault::Respond(Canned::status(503).text("service unavailable"))));
     stage.east.add(Rule::get("/apis/dead.example.com", Fault::Ignore));
     let metrics = json!({
         "apiVersion": "metrics.k8s.io/v1beta1", "kind": "PodMetrics",
@@ -76,7 +76,7 @@ async fn a_dead_group_fails_its_own_components_only() {
 #[tokio::test]
 async fn discovery_that_comes_back_within_seconds_costs_seconds() {
     let stage = Stage::set("shaky-discovery").await;
-    let shaky = Fault::Answer(Canned::status(503).text("service unavailable"));
+    let shaky = Fault::Respond(Canned::status(503).text("service unavailable"));
     stage.east.add(Rule::get("/apis/rbac.authorization.k8s.io/v1", shaky).times(5));
     let role = json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role",
@@ -95,12 +95,12 @@ async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
     stage.east.add(Rule::get("/apis/silent.example.com", Fault::Ignore));
     let ghost = json!({"apiVersion": "silent.example.com/v1", "kind": "Ghost", "metadata": {"name": "ghost"}});
     let draft = |timeout| Draft::on(&["east"]).step_timeout(timeout).apply("ghost", &[], &ghost);
-    let patient = draft(120_000);
-    let _first = stage.client.execute(patient.seal(), stage.access_for(&patient)).await.unwrap();
+    let with_long_timeout = draft(120_000);
+    let _first = stage.client.execute(with_long_timeout.seal(), stage.access_for(&with_long_timeout)).await.unwrap();
     stage.east.wait_for(1, |seen| seen.path.contains("silent.example.com")).await.unwrap();
 
-    let impatient = draft(1_000);
-    let outcome = stage.run(&impatient).await;
+    let with_short_timeout = draft(1_000);
+    let outcome = stage.run(&with_short_timeout).await;
 
     assert_eq!(waits_reported(&outcome, "ghost"), 0, "it does not wait for the other's question");
     assert_failed(&outcome, "ghost", "API_UNAVAILABLE", &["cluster east", "silent.example.com/v1"]);
@@ -110,7 +110,7 @@ async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
 #[tokio::test]
 async fn a_cluster_without_discovery_is_named_before_anything_is_written() {
     let stage = Stage::set("no-discovery").await;
-    stage.east.add(Rule::get("/api", Fault::Answer(Canned::status(503).retry_after(3_600))));
+    stage.east.add(Rule::get("/api", Fault::Respond(Canned::status(503).retry_after(3_600))));
     let draft = Draft::on(&["east", "west"]).apply("map", &[], &stage.config_map("map"));
 
     let status = stage.try_run(&draft, stage.access()).await.unwrap_err();
@@ -122,17 +122,17 @@ async fn a_cluster_without_discovery_is_named_before_anything_is_written() {
 /// Case 23, D16: a definition and objects of its kind in one plan, with and without declared order, on a cluster with lagging
 /// replicas: discovery lists the kind late, and the path answers 404, then 429 once, then 404 every other time.
 #[tokio::test]
-async fn a_definition_and_its_objects_are_applied_in_one_run() {
+async fn a_crd_and_its_objects_are_applied_in_one_run() {
     let stage = Stage::set("crd-and-cr").await;
     let group = own_group(&stage);
-    stage.east.add(Rule::get(&format!("/apis/{group}/v1"), Fault::Answer(Canned::status(404))).times(3));
+    stage.east.add(Rule::get(&format!("/apis/{group}/v1"), Fault::Respond(Canned::status(404))).times(3));
     let path = "/widgets/";
-    stage.east.add(Rule::patch(path, Fault::Answer(Canned::status(404).text("404 page not found"))).times(2));
+    stage.east.add(Rule::patch(path, Fault::Respond(Canned::status(404).text("404 page not found"))).times(2));
     let initialising =
         Canned::refusal(429, "TooManyRequests", "storage is (re)initializing", json!({"retryAfterSeconds": 1}));
-    stage.east.add(Rule::patch(path, Fault::Answer(initialising)).times(1));
+    stage.east.add(Rule::patch(path, Fault::Respond(initialising)).times(1));
     let draft = Draft::on(&["east"])
-        .apply("definition", &[], &definition(&group, "widgets", "Widget"))
+        .apply("definition", &[], &crd(&group, "widgets", "Widget"))
         .apply("declared", &["definition"], &custom(&stage, "Widget", "declared"))
         .apply("undeclared", &[], &custom(&stage, "Widget", "undeclared"))
         .runs_after(&["definition"]);
@@ -154,12 +154,12 @@ async fn a_definition_and_its_objects_are_applied_in_one_run() {
 
 /// Case 24: a definition that is stored but will never be served has failed with the reason, and withholds its objects.
 #[tokio::test]
-async fn a_definition_whose_names_are_taken_has_failed() {
+async fn a_crd_whose_names_are_taken_has_failed() {
     let stage = Stage::set("names-taken").await;
     let group = own_group(&stage);
     let draft = Draft::on(&["east"])
-        .apply("first", &[], &definition(&group, "widgets", "Widget"))
-        .apply("second", &["first"], &definition(&group, "gadgets", "Widget"))
+        .apply("first", &[], &crd(&group, "widgets", "Widget"))
+        .apply("second", &["first"], &crd(&group, "gadgets", "Widget"))
         .apply("object", &["second"], &custom(&stage, "Widget", "object"));
 
     let outcome = stage.run(&draft).await;
@@ -173,20 +173,17 @@ async fn a_definition_whose_names_are_taken_has_failed() {
 
 /// Case 24: a definition that is being deleted is not waited for until the step's timeout.
 #[tokio::test]
-async fn a_definition_that_is_being_deleted_has_failed() {
+async fn a_crd_that_is_being_deleted_has_failed() {
     let stage = Stage::set("crd-terminating").await;
     let group = own_group(&stage);
-    let mut with_finalizer = definition(&group, "widgets", "Widget");
+    let mut with_finalizer = crd(&group, "widgets", "Widget");
     with_finalizer["metadata"]["finalizers"] = json!(["example.com/kept"]);
     let all = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     let one = format!("{all}/widgets.{group}");
     stage.create(stage.world.east(), all, &with_finalizer).await;
     stage.delete(stage.world.east(), &one).await;
-    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
-        "definition",
-        &[],
-        &definition(&group, "widgets", "Widget"),
-    );
+    let draft =
+        Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("definition", &[], &crd(&group, "widgets", "Widget"));
 
     let outcome = stage.run(&draft).await;
 
@@ -212,7 +209,7 @@ async fn a_kind_that_appears_during_the_run_is_found() {
     let (outcome, ()) = tokio::join!(stage.run(&draft), async {
         stage.east.wait_for(3, |seen| seen.path == version).await.unwrap();
         let all = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-        stage.create(stage.world.east(), all, &definition(&group, "constraints", "Constraint")).await;
+        stage.create(stage.world.east(), all, &crd(&group, "constraints", "Constraint")).await;
         eventually("the kind to be served", async || stage.read(stage.world.east(), &version).await.is_some()).await;
         gate.open();
     });
@@ -331,7 +328,7 @@ async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_w
 async fn a_broken_conversion_webhook_is_distinguished() {
     let stage = Stage::set("conversion").await;
     let group = own_group(&stage);
-    let mut broken = definition(&group, "widgets", "Widget");
+    let mut broken = crd(&group, "widgets", "Widget");
     let mut second = broken["spec"]["versions"][0].clone();
     second["name"] = json!("v2");
     second["storage"] = json!(false);
@@ -357,7 +354,7 @@ async fn a_broken_conversion_webhook_is_distinguished() {
 
 /// D16 and the lanes: a definition that is not served yet does not count as a write in flight.
 #[tokio::test]
-async fn a_definition_that_is_waited_for_holds_up_nobody_else() {
+async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
     let stage = Stage::set("crd-waits").await;
     let group = own_group(&stage);
     let gate = Gate::shut();
@@ -365,7 +362,7 @@ async fn a_definition_that_is_waited_for_holds_up_nobody_else() {
     let mut draft = Draft::on(&["east"]).options(|options| options.max_in_flight = 1).apply(
         "definition",
         &[],
-        &definition(&group, "widgets", "Widget"),
+        &crd(&group, "widgets", "Widget"),
     );
     for name in ["one", "two", "three"] {
         draft = draft.apply(name, &[], &stage.config_map(name));
@@ -385,18 +382,18 @@ async fn a_definition_that_is_waited_for_holds_up_nobody_else() {
 
 /// D16: a definition that is not served in time has failed, with the missing condition.
 #[tokio::test]
-async fn a_definition_that_is_not_served_in_time_has_failed() {
+async fn a_crd_that_is_not_served_in_time_has_failed() {
     let stage = Stage::set("crd-never").await;
     let group = own_group(&stage);
-    let not_established = Arc::new(|answer: &mut Canned| {
-        let mut object: Value = serde_json::from_slice(answer.body()).unwrap();
+    let not_established = Arc::new(|response: &mut Canned| {
+        let mut object: Value = serde_json::from_slice(response.body()).unwrap();
         object["status"] = json!({});
-        *answer = Canned::status(200).json(&object);
+        *response = Canned::status(200).json(&object);
     });
     stage.east.add(Rule::get("/customresourcedefinitions/", Fault::Alter(not_established)));
     let draft = Draft::on(&["east"])
         .step_timeout(RUNS_OUT_MS)
-        .apply("definition", &[], &definition(&group, "widgets", "Widget"))
+        .apply("definition", &[], &crd(&group, "widgets", "Widget"))
         .apply("object", &["definition"], &custom(&stage, "Widget", "object"));
 
     let outcome = stage.run(&draft).await;
@@ -413,9 +410,8 @@ async fn a_definition_that_is_not_served_in_time_has_failed() {
 #[tokio::test]
 async fn clusters_that_serve_different_kinds_are_distinguished() {
     let stage = Stage::set("versions").await;
-    let definition =
-        Draft::on(&["east"]).apply("definition", &[], &definition(&own_group(&stage), "engines", "Engine"));
-    stage.run(&definition).await;
+    let crd_draft = Draft::on(&["east"]).apply("definition", &[], &crd(&own_group(&stage), "engines", "Engine"));
+    stage.run(&crd_draft).await;
     let draft = Draft::on(&["east", "west"])
         .apply("engine", &[], &custom(&stage, "Engine", "engine"))
         .apply("behind", &["engine"], &stage.config_map("behind"))
@@ -487,8 +483,8 @@ async fn asks_for_many_groups(stage: Stage, single_requests: usize) {
 async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
     let stage = Stage::set("came-back").await;
     let group = own_group(&stage);
-    let definition = definition(&group, "engines", "Engine");
-    let draft = Draft::on(&["east"]).apply("definition", &[], &definition).apply(
+    let crd = crd(&group, "engines", "Engine");
+    let draft = Draft::on(&["east"]).apply("definition", &[], &crd).apply(
         "engine",
         &["definition"],
         &custom(&stage, "Engine", "engine"),
@@ -508,8 +504,8 @@ async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
 async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_one() {
     let stage = Stage::set("stale-groups").await;
     let draft = many_groups(&stage);
-    let stale = Arc::new(|answer: &mut Canned| {
-        let mut groups: Value = serde_json::from_slice(answer.body()).unwrap();
+    let stale = Arc::new(|response: &mut Canned| {
+        let mut groups: Value = serde_json::from_slice(response.body()).unwrap();
         assert_eq!(groups["kind"], "APIGroupDiscoveryList");
         for group in groups["items"].as_array_mut().unwrap() {
             // The API server's answer for a group whose own server is down.
@@ -518,9 +514,9 @@ async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_on
                 version["resources"] = json!([]);
             }
         }
-        *answer = Canned::status(200).json(&groups);
+        *response = Canned::status(200).json(&groups);
     });
-    for fault in [Fault::Alter(stale), Fault::Answer(Canned::status(503)), Fault::Ignore] {
+    for fault in [Fault::Alter(stale), Fault::Respond(Canned::status(503)), Fault::Ignore] {
         // Through a new proxy, so that nothing of the cluster is cached yet.
         let proxy = Proxy::before(stage.world.east()).await.unwrap();
         proxy.add(Rule::get("/apis", fault).whole());
@@ -537,8 +533,8 @@ async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_on
 async fn a_kind_in_another_version_is_reported_with_the_version_that_is_served() {
     let stage = Stage::set("served-version").await;
     let group = own_group(&stage);
-    let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    stage.create(stage.world.east(), definitions, &definition(&group, "widgets", "Widget")).await;
+    let crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    stage.create(stage.world.east(), crds, &crd(&group, "widgets", "Widget")).await;
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets", stage.namespace);
     eventually("the kind to be served", async || stage.read(stage.world.east(), &path).await.is_some()).await;
     let mut object = custom(&stage, "Widget", "w");

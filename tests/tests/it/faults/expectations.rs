@@ -66,7 +66,7 @@ async fn run_is_refused_if_anything_changed_since_the_dry_run() {
         assert!(text.contains(wanted), "{wanted} is missing: {text}");
     }
     // The other component alone is as it was.
-    let of_a = approved.into_iter().filter(|it| it.step_id == "a").collect();
+    let of_a = approved.into_iter().filter(|expectation| expectation.step_id == "a").collect();
     let outcome = run_if(&stage, of_a, &draft).await.unwrap();
     assert_eq!(outcome.target("a", "east").unwrap().outcome(), switchyard_proto::v1::Outcome::Succeeded);
 }

@@ -34,11 +34,11 @@ impl Deployed {
     }
 
     fn add(&self, draft: Draft, name: &str, depends_on: &[&str]) -> Draft {
-        draft.apply(name, depends_on, &self.marked(name))
+        draft.apply(name, depends_on, &self.owned_config_map(name))
     }
 
-    fn marked(&self, name: &str) -> Value {
-        self.stage.marked(self.stage.config_map(name), name)
+    fn owned_config_map(&self, name: &str) -> Value {
+        self.stage.with_ownership_metadata(self.stage.config_map(name), name)
     }
 
     fn path(&self, name: &str) -> String {
@@ -114,13 +114,13 @@ async fn object_that_has_changed_since_the_list_is_checked_again() {
         stage.east.wait_for(1, |seen| seen.method == Method::DELETE).await.unwrap();
         let edit = with_metadata("edited", &json!({"annotations": {"other": "value"}}));
         stage.apply_as("somebody", &deployed.path("edited"), &edit).await;
-        let mark = with_metadata("taken", &json!({"labels": {"design.meshery.io/id": "another"}}));
-        stage.seize_as("switchyard/another", &deployed.path("taken"), &mark).await;
+        let ownership_label = with_metadata("taken", &json!({"labels": {"design.meshery.io/id": "another"}}));
+        stage.seize_as("switchyard/another", &deployed.path("taken"), &ownership_label).await;
         for name in ["deleted", "anew"] {
             stage.delete(stage.world.east(), &deployed.path(name)).await;
         }
         let maps = deployed.path("");
-        stage.create(stage.world.east(), maps.trim_end_matches('/'), &deployed.marked("anew")).await;
+        stage.create(stage.world.east(), maps.trim_end_matches('/'), &deployed.owned_config_map("anew")).await;
         gate.open();
     };
     let (outcome, ()) = tokio::join!(stage.run(&down), others);
@@ -129,7 +129,7 @@ async fn object_that_has_changed_since_the_list_is_checked_again() {
     }
     assert_failed(&outcome, "taken", "NOT_OURS", &["design another"]);
     let warnings = &outcome.target("anew", "east").unwrap().warnings;
-    assert!(warnings.iter().any(|it| it.contains("created again")), "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.contains("created again")), "{warnings:?}");
     assert!(deployed.has("taken").await && deployed.has("anew").await && !deployed.has("edited").await);
     assert_eq!(rest.map(|name| deployed.requests(name)), [(1, 2), (1, 1), (0, 1), (1, 1)]);
 }
@@ -167,7 +167,7 @@ async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
     let deployed = Deployed::new("no-watch", &["a"]).await;
     deployed.hold(&["a"], &["example.com/cleanup"]).await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    deployed.stage.east.add(Rule::watch("/configmaps", Fault::Answer(refusal)));
+    deployed.stage.east.add(Rule::watch("/configmaps", Fault::Respond(refusal)));
     let path = deployed.path("a");
     let controller = async {
         deployed.stage.east.wait_for(3, |seen| seen.method == Method::GET && seen.path == path).await.unwrap();
@@ -183,8 +183,11 @@ async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
 async fn objects_are_read_first_where_they_cannot_be_listed() {
     let deployed = Deployed::new("no-list", &["a"]).await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    deployed.stage.east.add(Rule::get(deployed.path("").trim_end_matches('/'), Fault::Answer(refusal.clone())).whole());
-    deployed.stage.east.add(Rule::get("/api/v1/configmaps", Fault::Answer(refusal)).whole());
+    deployed
+        .stage
+        .east
+        .add(Rule::get(deployed.path("").trim_end_matches('/'), Fault::Respond(refusal.clone())).whole());
+    deployed.stage.east.add(Rule::get("/api/v1/configmaps", Fault::Respond(refusal)).whole());
     let down = deployed.add(deployed.draft().undeploy(), "a", &[]);
     let outcome = deployed.stage.run(&deployed.add(down, "never-there", &[])).await;
     let change = |name| outcome.target(name, "east").unwrap().change();

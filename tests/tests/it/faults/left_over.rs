@@ -29,7 +29,7 @@ impl Design {
     fn add(&self, draft: Draft, names: &[&str]) -> Draft {
         let mut before: Option<&str> = None;
         names.iter().fold(draft, |draft, name| {
-            let object = self.stage.marked(self.stage.config_map(name), name);
+            let object = self.stage.with_ownership_metadata(self.stage.config_map(name), name);
             draft.apply(name, before.replace(name).as_slice(), &object)
         })
     }
@@ -66,8 +66,15 @@ fn left_overs(outcome: &client::Outcome) -> Vec<LeftOver> {
 fn reported(outcome: &client::Outcome) -> Vec<(String, Outcome, Change)> {
     let left_overs = left_overs(outcome);
     assert_eq!(outcome.summary.left_overs as usize, left_overs.len());
-    assert!(left_overs.iter().all(|it| it.cluster == "east" && !it.object.as_ref().unwrap().uid.is_empty()));
-    left_overs.iter().map(|it| (it.object.as_ref().unwrap().name.clone(), it.outcome(), it.change())).collect()
+    assert!(
+        left_overs
+            .iter()
+            .all(|left_over| left_over.cluster == "east" && !left_over.object.as_ref().unwrap().uid.is_empty())
+    );
+    left_overs
+        .iter()
+        .map(|left_over| (left_over.object.as_ref().unwrap().name.clone(), left_over.outcome(), left_over.change()))
+        .collect()
 }
 
 #[tokio::test]
@@ -114,10 +121,14 @@ async fn namespace_with_components_of_the_plan_is_not_pruned() {
     let design = Design::new("pruned-space").await;
     let space = format!("{}-own", design.stage.namespace);
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": space}});
-    let mut map = design.stage.marked(design.stage.config_map("map"), "map");
+    let mut map = design.stage.with_ownership_metadata(design.stage.config_map("map"), "map");
     map["metadata"]["namespace"] = json!(space);
     let plan = || Draft::on(&["east"]).design(&design.stage.design_id());
-    let both = plan().apply("space", &[], &design.stage.marked(namespace, "space")).apply("map", &["space"], &map);
+    let both = plan().apply("space", &[], &design.stage.with_ownership_metadata(namespace, "space")).apply(
+        "map",
+        &["space"],
+        &map,
+    );
     assert_eq!(design.run(both).await.verdict(), Verdict::Succeeded);
     for deletes_foreign in [false, true] {
         let next = pruned(plan().apply("map", &[], &map)).options(|options| options.delete_foreign = deletes_foreign);
@@ -138,7 +149,7 @@ async fn objects_of_kinds_that_the_plan_has_no_more_are_found() {
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "secret", "namespace": design.stage.namespace},
         "stringData": {"key": "canary"},
     });
-    let both = design.chain(&["a"]).apply("secret", &[], &design.stage.marked(secret, "secret"));
+    let both = design.chain(&["a"]).apply("secret", &[], &design.stage.with_ownership_metadata(secret, "secret"));
     design.run(both).await;
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
     assert_eq!(reported(&outcome), [("secret".to_owned(), Outcome::Succeeded, Change::Removed)]);
@@ -166,7 +177,7 @@ async fn nothing_is_removed_unless_every_component_succeeded() {
     design.run(design.chain(&["a", "b"])).await;
     let mut wrong = design.stage.config_map("wrong");
     wrong["data"] = json!({"no such key!": "x"});
-    let draft = pruned(design.chain(&["a"])).apply("wrong", &[], &design.stage.marked(wrong, "wrong"));
+    let draft = pruned(design.chain(&["a"])).apply("wrong", &[], &design.stage.with_ownership_metadata(wrong, "wrong"));
     let outcome = design.run(draft).await;
     assert_eq!(reported(&outcome), [("b".to_owned(), Outcome::Cancelled, Change::Unspecified)]);
     assert_eq!(outcome.verdict(), Verdict::Partial);
@@ -179,7 +190,7 @@ async fn what_cannot_be_removed_is_reported_and_holds_back_what_it_depends_on() 
     let design = Design::new("stuck").await;
     design.run(design.chain(&["a", "b", "c"])).await;
     let forbidden = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    design.stage.east.add(Rule::delete("/c", Fault::Answer(forbidden)));
+    design.stage.east.add(Rule::delete("/c", Fault::Respond(forbidden)));
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
     let unspecified = Change::Unspecified;
     let wanted = [("c".to_owned(), Outcome::Failed, unspecified), ("b".to_owned(), Outcome::Cancelled, unspecified)];
@@ -195,7 +206,7 @@ async fn what_cannot_be_removed_is_reported_and_holds_back_what_it_depends_on() 
 async fn what_others_have_applied_or_taken_is_left() {
     let design = Design::new("of-others").await;
     design.run(design.chain(&["a", "taken"])).await;
-    let made = design.stage.marked(design.stage.config_map("made"), "made");
+    let made = design.stage.with_ownership_metadata(design.stage.config_map("made"), "made");
     let path = design.stage.path("v1/configmaps", "made");
     design.stage.apply_as("adapter", &path, &made).await;
     let mut taken = design.stage.config_map("taken");

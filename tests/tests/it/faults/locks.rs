@@ -86,7 +86,8 @@ async fn another_executor_is_refused_while_the_design_is_worked_on() {
         let metadata = refused.get_details_error_info().unwrap().metadata;
         assert_eq!((metadata["cluster"].as_str(), &metadata["design_id"]), ("east", &id));
         let named = refused.get_details_precondition_failure().unwrap().violations;
-        let named: Vec<_> = named.iter().map(|it| (it.r#type.as_str(), it.subject.as_str())).collect();
+        let named: Vec<_> =
+            named.iter().map(|violation| (violation.r#type.as_str(), violation.subject.as_str())).collect();
         assert_eq!(named, [("RUN", "east"), ("RUN", "west")]);
         assert!(refused.get_details_retry_info().unwrap().retry_delay.is_some());
     }
@@ -265,7 +266,7 @@ async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
     let id = design();
     let path = left_behind(&stage, &id, 3600).await;
     let forbidden = Canned::refusal(403, "Forbidden", "User cannot get resource \"leases\"", Value::Null);
-    stage.east.add(Rule::get("/leases/", Fault::Answer(forbidden)));
+    stage.east.add(Rule::get("/leases/", Fault::Respond(forbidden)));
     let draft = chain(&stage, &["east"], 1).design(&id);
     let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
     let why = &unusable(&status)["east"];
@@ -275,9 +276,9 @@ async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
 
 /// Case 261: a lock is held and released even if the answer to taking it came late or not at all.
 #[tokio::test]
-async fn lock_whose_taking_was_not_answered_is_taken_and_let_go_of() {
+async fn lock_whose_taking_got_no_response_is_taken_and_let_go_of() {
     let stage = Stage::set_with("taking-lost", &[]).await;
-    let unavailable = Fault::Answer(Canned::status(503));
+    let unavailable = Fault::Respond(Canned::status(503));
     for (name, fault) in [("lost", Fault::Lose(Loss::BeforeHeaders)), ("unavailable", unavailable)] {
         let id = design();
         let draft = chain(&stage, &["east"], 1).design(&id);
@@ -300,7 +301,7 @@ async fn long_retry_after_delays_the_taking_of_a_lease_and_fails_nothing() {
     let stage = Stage::set_with("taking-throttled", &[]).await;
     let (_program, client) = with_short_terms(Some(10)).await;
     let lock = "/kube-system/leases/";
-    stage.east.add(Rule::patch(lock, Fault::Answer(Canned::status(429).retry_after(10))).times(1));
+    stage.east.add(Rule::patch(lock, Fault::Respond(Canned::status(429).retry_after(10))).times(1));
     let id = design();
     let draft = chain(&stage, &["east", "west"], 1).design(&id);
 
@@ -321,7 +322,7 @@ async fn long_retry_after_delays_the_release_of_a_lease_and_leaves_none_behind()
     // The first PATCH takes the Lease.
     stage
         .east
-        .add(Rule::patch("/kube-system/leases/", Fault::Answer(Canned::status(429).retry_after(5))).after(1).times(1));
+        .add(Rule::patch("/kube-system/leases/", Fault::Respond(Canned::status(429).retry_after(5))).after(1).times(1));
 
     assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
 
@@ -333,7 +334,7 @@ async fn failed_run_warns_of_left_overs_only_if_the_design_was_there_before() {
     let stage = Stage::set_with("failed-first", &[]).await;
     let id = design();
     let fail = async |draft: Draft| {
-        stage.east.add(Rule::patch("/refused", Fault::Answer(Canned::status(403))));
+        stage.east.add(Rule::patch("/refused", Fault::Respond(Canned::status(403))));
         let outcome = stage.run(&draft.apply("refused", &[], &stage.config_map("refused"))).await;
         assert_eq!(outcome.verdict(), Verdict::Failed);
         outcome.summary.warnings.concat()
@@ -403,7 +404,7 @@ fn assert_lost(stage: &Stage, outcome: &client::Outcome, why: &str) {
 #[tokio::test]
 async fn run_that_cannot_renew_its_lock_starts_nothing_more() {
     let stage = Stage::set_with("no-renewal", &[]).await;
-    stage.east.add(Rule::patch("/kube-system/leases/", Fault::Answer(Canned::status(503))).after(1));
+    stage.east.add(Rule::patch("/kube-system/leases/", Fault::Respond(Canned::status(503))).after(1));
     let (_program, client) = with_short_terms(Some(11)).await;
     let locked = Locked::begin(&stage, &client).await;
     let design = locked.design.clone();
@@ -429,7 +430,7 @@ async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
 
 /// Case 261: a renewal whose answer is lost affects neither the run nor the next one.
 #[tokio::test]
-async fn renewal_whose_answer_is_lost_is_made_up_for() {
+async fn renewal_whose_response_is_lost_is_made_up_for() {
     let stage = Stage::set_with("renewal-lost", &[]).await;
     stage.east.add(Rule::patch("/kube-system/leases/", Fault::Lose(Loss::GatewayTimeout)).after(1).times(1));
     let (_program, client) = with_short_terms(None).await;

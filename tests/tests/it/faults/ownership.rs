@@ -119,7 +119,10 @@ async fn an_object_is_taken_over_only_when_that_is_asked_for() {
     assert_applied(&taken, "it", Change::Configured);
     let target = taken.target("it", "east").unwrap();
     assert_eq!(target.attempts, 2);
-    assert!(target.warnings.iter().any(|it| it.contains(&format!("design {a} and was taken over"))), "{target:?}");
+    assert!(
+        target.warnings.iter().any(|warning| warning.contains(&format!("design {a} and was taken over"))),
+        "{target:?}"
+    );
     assert_eq!(two.map_is_of().await, (b.clone(), "second".to_owned()));
     assert_failed(&stage.run(&first).await, "it", "OWNED_BY_DESIGN", &[b.as_str()]);
     assert_failed(&stage.run(&first.undeploy()).await, "it", "NOT_OURS", &[b.as_str()]);
@@ -127,7 +130,7 @@ async fn an_object_is_taken_over_only_when_that_is_asked_for() {
 
 /// L1: many designs contain the namespace they are in, or a definition that they need.
 #[tokio::test]
-async fn namespaces_and_definitions_that_are_as_asked_are_shared() {
+async fn namespaces_and_crds_that_are_as_asked_are_shared() {
     let two = Two::designs("shared").await;
     let Two { stage, a, b } = &two;
     let namespace = json!({
@@ -136,7 +139,7 @@ async fn namespaces_and_definitions_that_are_as_asked_are_shared() {
     });
     let group = format!("{}.example.com", stage.namespace);
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
-    let definition = json!({
+    let crd = json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("widgets.{group}"), "labels": {"team": "shop"}},
         "spec": {
@@ -144,7 +147,7 @@ async fn namespaces_and_definitions_that_are_as_asked_are_shared() {
             "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
         },
     });
-    for object in [namespace, definition] {
+    for object in [namespace, crd] {
         assert_applied(&stage.run(&two.plan(a, &object)).await, "it", Change::Created);
         let second = two.plan(b, &object);
         assert_shared(&stage.run(&second).await, a);
@@ -177,7 +180,7 @@ async fn objects_of_other_designs_can_be_shared() {
 
 /// L1: existing objects without an owner are adopted, which is reported once; or refused, on request.
 #[tokio::test]
-async fn an_unmarked_object_is_adopted_with_a_warning_or_refused() {
+async fn an_unowned_object_is_adopted_with_a_warning_or_refused() {
     let two = Two::designs("unmarked").await;
     let Two { stage, a, .. } = &two;
     let path = stage.path("v1/configmaps", "");
@@ -213,7 +216,7 @@ async fn object_whose_migration_is_refused_is_not_recreated() {
     // The field manager of format version 1, with which the first PATCH conflicts. The second one migrates its fields.
     let before = stage.apply_as("switchyard", &stage.path("v1/configmaps", "map"), &old).await;
     let immutable = Canned::refusal(422, "Invalid", "data: Forbidden: field is immutable", json!({}));
-    stage.east.add(Rule::patch("/configmaps/map", Fault::Answer(immutable)).after(1).times(1));
+    stage.east.add(Rule::patch("/configmaps/map", Fault::Respond(immutable)).after(1).times(1));
 
     let outcome = stage.run(&two.plan(a, &two.map("new")).options(|options| options.recreate_immutable = true)).await;
 

@@ -138,7 +138,7 @@ async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
     run(&client, &draft("lasting")).await.unwrap();
     assert_eq!(writes_with("made-canary-1"), 2);
 
-    stage.east.add(Rule::get("/version", Fault::Answer(Canned::status(401))).times(1));
+    stage.east.add(Rule::get("/version", Fault::Respond(Canned::status(401))).times(1));
     run(&client, &draft("lasting")).await.unwrap();
     assert_eq!(writes_with("made-canary-2"), 1);
 

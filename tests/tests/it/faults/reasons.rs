@@ -15,7 +15,7 @@ use crate::world::RUNS_OUT_MS;
 async fn error_that_the_server_does_not_explain_is_tried_a_few_times() {
     let stage = Stage::set("server-error").await;
     let trouble = Canned::refusal(500, "InternalError", "Internal error occurred: etcdserver: no leader", Value::Null);
-    stage.east.add(Rule::patch("/unlucky", Fault::Answer(trouble)));
+    stage.east.add(Rule::patch("/unlucky", Fault::Respond(trouble)));
 
     let outcome = stage.run(&Draft::on(&["east"]).apply("unlucky", &[], &stage.config_map("unlucky"))).await;
 
@@ -28,7 +28,7 @@ async fn error_that_the_server_does_not_explain_is_tried_a_few_times() {
 #[tokio::test]
 async fn gateway_that_gives_up_each_time_is_a_timeout() {
     let stage = Stage::set("gateway").await;
-    stage.east.add(Rule::patch("/late", Fault::Answer(Canned::status(504))));
+    stage.east.add(Rule::patch("/late", Fault::Respond(Canned::status(504))));
 
     let outcome =
         stage.run(&Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("late", &[], &stage.config_map("late"))).await;
@@ -40,7 +40,7 @@ async fn gateway_that_gives_up_each_time_is_a_timeout() {
 
 /// If the connection is closed before each answer, the result of the write is indeterminate.
 #[tokio::test]
-async fn connection_that_breaks_each_time_loses_the_answer() {
+async fn connection_that_breaks_each_time_loses_the_response() {
     let stage = Stage::set("each-answer-lost").await;
     stage.east.add(Rule::patch("/lost", Fault::Lose(Loss::HalfBody)));
 

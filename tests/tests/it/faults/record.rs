@@ -46,7 +46,7 @@ fn secret(stage: &Stage) -> Value {
     })
 }
 
-fn marked(mut object: Value, draft: &str) -> Value {
+fn with_ownership_label(mut object: Value, draft: &str) -> Value {
     object["metadata"]["labels"] = json!({"design.meshery.io/id": draft});
     object
 }
@@ -56,8 +56,8 @@ async fn lease_stays_between_runs_and_says_what_the_design_has_and_how_its_last_
     let stage = Stage::set_with("record", &[]).await;
     let first = Draft::on(&["east"]);
     let id = first.design_id().to_owned();
-    let first = first.apply("map", &[], &marked(stage.config_map("map"), &id));
-    let second = first.clone().apply("secret", &[], &marked(secret(&stage), &id));
+    let first = first.apply("map", &[], &with_ownership_label(stage.config_map("map"), &id));
+    let second = first.clone().apply("secret", &[], &with_ownership_label(secret(&stage), &id));
     let about_leases = |seen: &Seen| seen.path.contains("/leases");
 
     // Each of the two Leases is created, taken by the second run, and updated once more if there are new kinds.
@@ -78,8 +78,11 @@ async fn lease_stays_between_runs_and_says_what_the_design_has_and_how_its_last_
         assert!(last_run["executor"].as_str().unwrap().starts_with("switchyard-executor/"), "{last_run}");
     }
     let seen = stage.east.seen();
-    let noted = seen.iter().position(|it| about_leases(it) && String::from_utf8_lossy(&it.body).contains("v1/Secret"));
-    let written = seen.iter().position(|it| it.method == Method::PATCH && it.path.ends_with("/secrets/secret"));
+    let noted = seen
+        .iter()
+        .position(|request| about_leases(request) && String::from_utf8_lossy(&request.body).contains("v1/Secret"));
+    let written =
+        seen.iter().position(|request| request.method == Method::PATCH && request.path.ends_with("/secrets/secret"));
     assert!(noted.unwrap() < written.unwrap(), "kinds are written down before their first object");
 
     assert_eq!(stage.run(&second.undeploy()).await.verdict(), Verdict::Succeeded);
@@ -96,7 +99,7 @@ async fn run_before_that_never_ended_is_reported() {
     stage.east.add(Rule::patch("/map", Fault::Hold(gate.clone())).times(1));
     let draft = Draft::on(&["east"]);
     let id = draft.design_id().to_owned();
-    let draft = draft.apply("map", &[], &marked(stage.config_map("map"), &id));
+    let draft = draft.apply("map", &[], &with_ownership_label(stage.config_map("map"), &id));
     let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
     let run = run_id(&mut execution).await;
     assert_eq!(said(&stage, "east", &id).await.unwrap().last_run["verdict"], "GOING_ON");
@@ -124,13 +127,13 @@ async fn run_that_is_refused_leaves_the_record_as_it_was() {
     let stage = Stage::set_with("refused", &[]).await;
     let draft = Draft::on(&["west", "east"]);
     let id = draft.design_id().to_owned();
-    let both = draft.apply("map", &[], &marked(stage.config_map("map"), &id));
+    let both = draft.apply("map", &[], &with_ownership_label(stage.config_map("map"), &id));
     stage.run(&both).await;
     let before = said(&stage, "west", &id).await.unwrap().last_run;
 
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map", Fault::Hold(gate.clone())).times(1));
-    let mut changed = marked(stage.config_map("map"), &id);
+    let mut changed = with_ownership_label(stage.config_map("map"), &id);
     changed["data"]["key"] = json!("changed");
     let on_east = Draft::on(&["east"]).design(&id).apply("map", &[], &changed);
     let mut execution = stage.client.execute(on_east.seal(), stage.access_for(&on_east)).await.unwrap();

@@ -11,7 +11,7 @@ use switchyard_tests::{
 use super::stage::{Stage, assert_failed, check, eventually, failure, within};
 use crate::world::RUNS_OUT_MS;
 
-fn marked(stage: &Stage, name: &str) -> Value {
+fn owned_config_map(stage: &Stage, name: &str) -> Value {
     let mut object = stage.config_map(name);
     object["metadata"]["labels"] = json!({"design.meshery.io/id": stage.design_id()});
     object
@@ -20,13 +20,13 @@ fn marked(stage: &Stage, name: &str) -> Value {
 /// Creates a chain of ConfigMaps on the clusters, each needed by the next, and returns the plan that undeploys it.
 async fn up(stage: &Stage, clusters: &[&str], names: &[&str]) -> Draft {
     let deploy = names.iter().fold(Draft::on(clusters).design(&stage.design_id()), |draft, name| {
-        draft.apply(name, &[], &marked(stage, name))
+        draft.apply(name, &[], &owned_config_map(stage, name))
     });
     assert_eq!(stage.run(&deploy).await.verdict(), Verdict::Succeeded);
     let mut dependent: Option<&str> = None;
     names.iter().rev().fold(Draft::on(clusters).design(&stage.design_id()).undeploy(), |draft, name| {
         let first: Vec<_> = dependent.replace(name).into_iter().collect();
-        draft.apply(name, &first, &marked(stage, name))
+        draft.apply(name, &first, &owned_config_map(stage, name))
     })
 }
 
@@ -67,7 +67,7 @@ async fn cluster_that_is_lost_is_not_taken_for_gone() {
 }
 
 #[tokio::test]
-async fn unanswered_deletion_may_have_happened_unless_it_was_a_dry_run() {
+async fn deletion_without_a_response_may_have_happened_unless_it_was_a_dry_run() {
     let stage = Stage::set("unanswered-deletion").await;
     let down = up(&stage, &["east"], &["map"]).await;
     stage.east.add(Rule::delete("/configmaps/map", Fault::Cut));
@@ -87,7 +87,7 @@ async fn refusal_in_a_dry_run_stands_after_a_lost_response() {
     let down = up(&stage, &["east"], &["map"]).await.dry_run();
     let forbidden = Canned::refusal(403, "Forbidden", "the role was revoked", Value::Null);
     stage.east.add(Rule::delete("/configmaps/map", Fault::Lose(Loss::GatewayTimeout)).times(1));
-    stage.east.add(Rule::get("/configmaps/map", Fault::Answer(forbidden)).after(1));
+    stage.east.add(Rule::get("/configmaps/map", Fault::Respond(forbidden)).after(1));
 
     let outcome = stage.run(&down).await;
 
@@ -103,15 +103,15 @@ async fn not_found_of_somebody_else_is_no_proof() {
     let stage = reading_each_object("made-up").await;
     let down = up(&stage, &["east"], &["page", "empty"]).await.step_timeout(RUNS_OUT_MS);
     let page = Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
-    stage.east.add(Rule::get("/configmaps/page", Fault::Answer(page)));
-    stage.east.add(Rule::get("/configmaps/empty", Fault::Answer(Canned::status(404))));
+    stage.east.add(Rule::get("/configmaps/page", Fault::Respond(page)));
+    stage.east.add(Rule::get("/configmaps/empty", Fault::Respond(Canned::status(404))));
     let outcome = stage.run(&down).await;
     assert_ne!(outcome.outcomes()["empty"], Outcome::Succeeded, "{:?}", outcome.results);
     assert_eq!(outcome.outcomes()["page"], Outcome::Withheld);
 
     stage.east.clear();
     let page = Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
-    stage.east.add(Rule::get("/configmaps/page", Fault::Answer(page)));
+    stage.east.add(Rule::get("/configmaps/page", Fault::Respond(page)));
     let outcome = stage.run(&down).await;
     assert_eq!(outcome.outcomes()["empty"], Outcome::Succeeded);
     assert_ne!(outcome.outcomes()["page"], Outcome::Succeeded, "{:?}", outcome.results);
@@ -123,7 +123,7 @@ async fn not_found_of_somebody_else_is_no_proof() {
 async fn refusal_after_a_lost_delete_is_decided_by_a_read_or_by_nobody() {
     let stage = reading_each_object("lost-delete").await;
     let down = up(&stage, &["east"], &["seen", "unseen"]).await;
-    let later = || Fault::Answer(Canned::refusal(429, "TooManyRequests", "later", Value::Null).retry_after(600));
+    let later = || Fault::Respond(Canned::refusal(429, "TooManyRequests", "later", Value::Null).retry_after(600));
     for name in ["seen", "unseen"] {
         stage.east.add(Rule::delete(&format!("/configmaps/{name}"), Fault::Lose(Loss::BeforeHeaders)).times(1));
     }
@@ -135,7 +135,11 @@ async fn refusal_after_a_lost_delete_is_decided_by_a_read_or_by_nobody() {
     assert_eq!(outcome.outcomes()["unseen"], Outcome::Indeterminate, "{:?}", outcome.results);
     assert_eq!(outcome.outcomes()["seen"], Outcome::Withheld);
 
-    let alone = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("seen", &[], &marked(&stage, "seen"));
+    let alone = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply(
+        "seen",
+        &[],
+        &owned_config_map(&stage, "seen"),
+    );
     let outcome = stage.run(&alone).await;
     let target = outcome.target("seen", "east").unwrap();
     assert_eq!((target.outcome(), target.change()), (Outcome::Succeeded, Change::Removed), "{target:?}");
@@ -158,7 +162,7 @@ async fn deletion_that_was_accepted_is_waited_for() {
     let controller = async {
         eventually("the DELETE to be accepted", async || {
             let object = stage.object("v1/configmaps", "cr").await;
-            object.is_some_and(|it| it["metadata"]["deletionTimestamp"].is_string())
+            object.is_some_and(|object| object["metadata"]["deletionTimestamp"].is_string())
         })
         .await;
         // The lingering object is watched.
@@ -190,7 +194,7 @@ async fn kind_that_is_gone_differs_from_one_that_is_unknown() {
             "metadata": {"name": "w", "namespace": stage.namespace, "labels": {"design.meshery.io/id": stage.design_id()}},
         })
     };
-    stage.east.add(Rule::get("/apis/broken.example/v1", Fault::Answer(Canned::status(503))));
+    stage.east.add(Rule::get("/apis/broken.example/v1", Fault::Respond(Canned::status(503))));
     let down = Draft::on(&["east"])
         .design(&stage.design_id())
         .undeploy()
@@ -241,7 +245,7 @@ async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
     let stage = Stage::set("stays-on-one").await;
     let down = up(&stage, &["east", "west"], &["a", "b"]).await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps \"b\" is forbidden", Value::Null);
-    stage.west.add(Rule::delete("/configmaps/b", Fault::Answer(refusal)));
+    stage.west.add(Rule::delete("/configmaps/b", Fault::Respond(refusal)));
     let outcome = stage.run(&down).await;
     assert_eq!(outcome.target("b", "east").unwrap().change(), Change::Removed);
     assert_eq!(failure(&outcome, "b", "west").reason, "FORBIDDEN");
@@ -256,7 +260,7 @@ async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
 async fn custom_object(stage: &Stage, versions: &[(&str, bool)]) -> (String, Value) {
     let group = format!("{}.example.com", stage.namespace);
     let east = stage.world.east();
-    stage.create(east, DEFINITIONS, &definition(&group, versions)).await;
+    stage.create(east, CRDS, &crd(&group, versions)).await;
     let (version, _) = versions.iter().find(|(_, served)| *served).unwrap();
     let kind = format!("/apis/{group}/{version}/namespaces/{}/widgets", stage.namespace);
     eventually("the kind to be served", async || stage.read(east, &kind).await.is_some()).await;
@@ -268,9 +272,9 @@ async fn custom_object(stage: &Stage, versions: &[(&str, bool)]) -> (String, Val
     (group, object)
 }
 
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
-fn definition(group: &str, versions: &[(&str, bool)]) -> Value {
+fn crd(group: &str, versions: &[(&str, bool)]) -> Value {
     let version = |(ix, (name, served)): (usize, &(&str, bool))| {
         json!({
             "name": name, "served": served, "storage": ix == 0,
@@ -298,17 +302,21 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets/w", stage.namespace);
     stage.seize_as("controller", &path, &object).await;
     stage
-        .create(stage.world.east(), stage.path("v1/configmaps", "").trim_end_matches('/'), &marked(&stage, "map"))
+        .create(
+            stage.world.east(),
+            stage.path("v1/configmaps", "").trim_end_matches('/'),
+            &owned_config_map(&stage, "map"),
+        )
         .await;
     let down = Draft::on(&["east"])
         .design(&stage.design_id())
         .undeploy()
         .step_timeout(RUNS_OUT_MS)
         .apply("cr", &[], &object)
-        .apply("map", &["cr"], &marked(&stage, "map"));
+        .apply("map", &["cr"], &owned_config_map(&stage, "map"));
     let page = || Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
 
-    stage.east.add(Rule::any(&format!("/apis/{group}"), Fault::Answer(page())));
+    stage.east.add(Rule::any(&format!("/apis/{group}"), Fault::Respond(page())));
     let outcome = stage.run(&down).await;
     assert_failed(&outcome, "cr", "API_UNAVAILABLE", &["lists", "404"]);
     assert_eq!(outcome.outcomes()["map"], Outcome::Withheld);
@@ -316,7 +324,7 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     // The object is found and its DELETE sent; from then on a page is returned there.
     stage.east.clear();
     stage.east.forget();
-    stage.east.add(Rule::get(&format!("/apis/{group}"), Fault::Answer(page())).after(2));
+    stage.east.add(Rule::get(&format!("/apis/{group}"), Fault::Respond(page())).after(2));
     let outcome = stage.run(&down).await;
     assert_eq!(stage.east.count(|seen| seen.method == Method::DELETE), 1, "{:?}", outcome.results);
     assert_eq!(outcome.outcomes()["cr"], Outcome::Indeterminate, "{:?}", outcome.results);
@@ -330,8 +338,8 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
 async fn an_object_is_removed_in_the_version_that_is_served() {
     let stage = Stage::set("other-version").await;
     let (group, object) = custom_object(&stage, &[("v1", true), ("v2", true)]).await;
-    let later = definition(&group, &[("v1", false), ("v2", true)]);
-    stage.seize_as("somebody", &format!("{DEFINITIONS}/widgets.{group}"), &later).await;
+    let later = crd(&group, &[("v1", false), ("v2", true)]);
+    stage.seize_as("somebody", &format!("{CRDS}/widgets.{group}"), &later).await;
     let east = stage.world.east();
     let path = |version: &str| format!("/apis/{group}/{version}/namespaces/{}/widgets/w", stage.namespace);
     eventually("v1 to be served no longer", async || stage.read(east, &path("v1")).await.is_none()).await;
@@ -353,7 +361,11 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
             stage.delete(stage.world.east(), &path(name)).await;
         }
         stage
-            .create(stage.world.east(), stage.path("v1/configmaps", "").trim_end_matches('/'), &marked(&stage, name))
+            .create(
+                stage.world.east(),
+                stage.path("v1/configmaps", "").trim_end_matches('/'),
+                &owned_config_map(&stage, name),
+            )
             .await
     };
     stage.east.forget();
@@ -380,7 +392,7 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
     for (name, made) in [("lost", lost), ("held", held)] {
         let target = outcome.target(name, "east").unwrap();
         assert_eq!((target.outcome(), target.change()), (Outcome::Succeeded, Change::Removed), "{target:?}");
-        assert!(target.warnings.iter().any(|it| it.contains("created again")), "{target:?}");
+        assert!(target.warnings.iter().any(|warning| warning.contains("created again")), "{target:?}");
         let there = stage.object("v1/configmaps", name).await.unwrap();
         assert_eq!(there["metadata"]["uid"], made["metadata"]["uid"]);
     }
@@ -408,7 +420,7 @@ async fn secret_values_in_what_denies_a_removal_are_masked() {
     let quoted = format!("{old} {new} old-canary\\u0026\\u003c7f1");
     let denied = format!("admission webhook \"w\" denied the request: {quoted}");
     let denied = Canned::refusal(400, "", &denied, Value::Null).header("warning", &format!("299 - \"it is {quoted}\""));
-    stage.east.add(Rule::delete("/secrets/secret", Fault::Answer(denied)));
+    stage.east.add(Rule::delete("/secrets/secret", Fault::Respond(denied)));
 
     let outcome =
         stage.run(&Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("secret", &[], &secret(new))).await;

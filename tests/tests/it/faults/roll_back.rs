@@ -34,7 +34,7 @@ impl Design {
 
     /// Returns a ConfigMap of the design with this value.
     fn map(&self, name: &str, value: &str) -> Value {
-        let mut map = self.stage.marked(self.stage.config_map(name), name);
+        let mut map = self.stage.with_ownership_metadata(self.stage.config_map(name), name);
         map["data"]["key"] = json!(value);
         map
     }
@@ -179,7 +179,7 @@ async fn what_a_failed_run_has_changed_is_as_it_was_before() {
 async fn failure_on_one_cluster_reverts_both() {
     let design = Design::new("both").await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    design.stage.west.add(Rule::patch("/configmaps/b", Fault::Answer(refusal)));
+    design.stage.west.add(Rule::patch("/configmaps/b", Fault::Respond(refusal)));
     let draft =
         design.on(&["east", "west"]).apply("a", &[], &design.map("a", "1")).apply("b", &["a"], &design.map("b", "1"));
     let outcome = design.run(&rolled_back(draft)).await;

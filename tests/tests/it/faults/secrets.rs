@@ -168,14 +168,14 @@ async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
     }]});
     let warn = format!("299 - \"the value {plain} is weak\"");
     let refusal = Canned::refusal(422, "Invalid", &quote, cause).header("warning", &warn);
-    stage.east.add(Rule::patch("/secrets/secret", Fault::Answer(refusal)));
+    stage.east.add(Rule::patch("/secrets/secret", Fault::Respond(refusal)));
     let of_pod = format!("Pod \"pod\" is invalid: env[0]: Invalid value: \"{plain}\", {second}");
     let of_pod = Canned::refusal(422, "Invalid", &of_pod, Value::Null);
-    stage.east.add(Rule::patch("/pods/pod", Fault::Answer(of_pod)));
+    stage.east.add(Rule::patch("/pods/pod", Fault::Respond(of_pod)));
     let mut map = stage.config_map("map");
     map["data"]["colour"] = json!("canary-yellow");
     let readable = Canned::refusal(422, "Invalid", "data[colour]: Invalid value: \"canary-yellow\"", Value::Null);
-    stage.east.add(Rule::patch("/configmaps/map", Fault::Answer(readable)));
+    stage.east.add(Rule::patch("/configmaps/map", Fault::Respond(readable)));
     let draft = Draft::on(&["east"])
         .apply("secret", &[], &secret)
         .apply("pod", &[], &pod)
@@ -246,8 +246,8 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
         let paths = [stage.path("v1/configmaps", "x"), stage.path("rbac.authorization.k8s.io/v1/roles", "x")];
         for path in paths {
             let request = http::Request::get(path).body(Vec::new()).unwrap();
-            let answer = probe.request::<Value>(request).await;
-            if !matches!(answer, Err(kube::Error::Api(status)) if status.code == 404) {
+            let response = probe.request::<Value>(request).await;
+            if !matches!(response, Err(kube::Error::Api(status)) if status.code == 404) {
                 return false;
             }
         }

@@ -97,7 +97,7 @@ impl Stage {
     }
 
     /// Returns an object with the marks that the planner gives to the objects of a component, here one of the test's own design.
-    pub(super) fn marked(&self, mut object: Value, component: &str) -> Value {
+    pub(super) fn with_ownership_metadata(&self, mut object: Value, component: &str) -> Value {
         object["metadata"]["labels"]["design.meshery.io/id"] = json!(self.design_id());
         object["metadata"]["annotations"]["component.meshery.io/id"] = json!(component);
         object
@@ -147,7 +147,7 @@ impl Stage {
     /// Creates an object in the collection at `path` on the cluster east, as a deployment of the design in its label does.
     pub(super) async fn deployed(&self, path: &str, object: &Value) -> Value {
         let [design, name] = [&object["metadata"]["labels"]["design.meshery.io/id"], &object["metadata"]["name"]]
-            .map(|it| it.as_str().unwrap());
+            .map(|field| field.as_str().unwrap());
         self.apply_as(&format!("switchyard/{design}"), &format!("{}/{name}", path.trim_end_matches('/')), object).await
     }
 
@@ -172,8 +172,8 @@ impl Stage {
 async fn send(cluster: &Cluster, method: &str, path: &str, content_type: &str, body: &Value) -> Value {
     let request = http::Request::builder().method(method).uri(path).header("content-type", content_type);
     let request = request.body(body.to_string().into_bytes()).unwrap();
-    let answer = cluster.client().await.unwrap().request::<Value>(request).await;
-    answer.unwrap_or_else(|error| panic!("{method} {path} on {} failed: {error}", cluster.name()))
+    let response = cluster.client().await.unwrap().request::<Value>(request).await;
+    response.unwrap_or_else(|error| panic!("{method} {path} on {} failed: {error}", cluster.name()))
 }
 
 /// Checks the rules for every outcome of a run (S16, S23, case 115). The client checks that sequence numbers have no gaps.

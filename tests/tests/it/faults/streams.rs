@@ -209,7 +209,7 @@ async fn the_callers_deadline_stops_the_run() {
     // After the deadline the run has only a second to end, which a busy API server can take for one request. So the run has no Lease
     // to release, and the API server does its part of the write before.
     let stage = Stage::set_with("deadline", &["--run-lock", "process"]).await;
-    let gate = Gate::shut_for_answers();
+    let gate = Gate::shut_for_responses();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 5);
     let mut events = with_timeout(&stage, &draft).await;
@@ -324,7 +324,7 @@ async fn large_plans_go_through_and_a_message_too_large_is_refused() {
 async fn a_large_summary_comes_in_several_messages() {
     let stage = Stage::set("large-summary").await;
     let long = format!("admission webhook \"a.b\" denied the request: {}", "no ".repeat(1400));
-    stage.east.add(Rule::patch("/configmaps/", Fault::Answer(Canned::refusal(403, "Forbidden", &long, json!(null)))));
+    stage.east.add(Rule::patch("/configmaps/", Fault::Respond(Canned::refusal(403, "Forbidden", &long, json!(null)))));
     // A debug build is slow to mask these messages. Many at once would occupy every thread, and the Lease would not be renewed in time.
     let one_at_a_time = Draft::on(&["east"]).options(|options| options.max_in_flight = 1);
     let draft = (0..600).fold(one_at_a_time, |draft, number| {

@@ -50,7 +50,7 @@ impl Deployed {
     fn draft(&self) -> Draft {
         let add = |draft: Draft, (ix, object): (usize, &Value)| {
             let component = format!("component-{ix}");
-            let mut object = self.stage.marked(object.clone(), &component);
+            let mut object = self.stage.with_ownership_metadata(object.clone(), &component);
             object["metadata"]["annotations"]["design.meshery.io/version"] = json!(self.version);
             draft.apply(&component, &[], &object)
         };
@@ -201,7 +201,7 @@ async fn everything_is_written_when_that_is_asked_for() {
 async fn credentials_that_may_not_list_cost_writes_and_no_failure() {
     let deployed = Deployed::first("no-list", maps(3)).await;
     let east = &deployed.stage.east;
-    let forbidden = || Fault::Answer(Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null));
+    let forbidden = || Fault::Respond(Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null));
     east.add(Rule::get("/api/v1/configmaps", forbidden()).whole());
     let (outcome, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (2, 0));
@@ -220,8 +220,8 @@ async fn lists_that_fail_cost_writes_and_no_failure() {
     let deployed = Deployed::first("lists-fail", maps(3)).await;
     let east = &deployed.stage.east;
     let html = Canned::status(200).text("<html>welcome</html>");
-    for answer in [Canned::status(503), Canned::status(404), html] {
-        east.add(Rule::get("/api/v1/configmaps", Fault::Answer(answer)).whole().times(1));
+    for response in [Canned::status(503), Canned::status(404), html] {
+        east.add(Rule::get("/api/v1/configmaps", Fault::Respond(response)).whole().times(1));
         let (outcome, _, patches) = deployed.again().await;
         assert_eq!(patches, 3);
         assert_applied(&outcome, "component-0", Change::Unchanged);
@@ -236,7 +236,7 @@ async fn what_depends_on_something_that_was_changed_is_written() {
     let drafts = |deployed: &Deployed| {
         let add = |draft: Draft, (ix, object): (usize, &Value)| {
             let component = format!("component-{ix}");
-            let object = deployed.stage.marked(object.clone(), &component);
+            let object = deployed.stage.with_ownership_metadata(object.clone(), &component);
             let before: &[&str] = match ix {
                 1 => &["component-0"],
                 _ => &[],
@@ -262,7 +262,7 @@ async fn what_depends_on_something_that_was_changed_is_written() {
 
 /// L1: objects from a list by label have the mark, and need not be read to check it.
 #[tokio::test]
-async fn objects_that_are_listed_are_not_read_for_their_mark() {
+async fn objects_that_are_listed_are_not_read_for_their_ownership_label() {
     let mut deployed = Deployed::first("marked", maps(3)).await;
     deployed.objects[0]["data"]["key"] = json!("changed");
     let draft = deployed.draft().options(|options| options.set_existing(Existing::RefuseUnmarked));
@@ -275,7 +275,7 @@ fn new_group() -> String {
     format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8])
 }
 
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 fn gadgets(group: &str) -> Value {
     let size = json!({"type": "integer", "description": "<size> & more"});
@@ -295,15 +295,15 @@ fn gadgets(group: &str) -> Value {
 
 /// Returns a fault that replaces a text in a response.
 fn replacing(text: &'static str, with: &'static str) -> Fault {
-    Fault::Alter(Arc::new(move |answer| {
-        let body = String::from_utf8_lossy(answer.body()).into_owned();
+    Fault::Alter(Arc::new(move |response| {
+        let body = String::from_utf8_lossy(response.body()).into_owned();
         assert!(body.contains(text), "{body}");
-        *answer = Canned::status(200).json(&serde_json::from_str(&body.replace(text, with)).unwrap());
+        *response = Canned::status(200).json(&serde_json::from_str(&body.replace(text, with)).unwrap());
     }))
 }
 
 #[tokio::test]
-async fn large_definition_is_read_only_once_discovery_has_its_kind() {
+async fn large_crd_is_read_only_once_discovery_has_its_kind() {
     let group = new_group();
     let mut large = gadgets(&group);
     large["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] = json!("a".repeat(40_000));
@@ -311,31 +311,31 @@ async fn large_definition_is_read_only_once_discovery_has_its_kind() {
     let seen = deployed.stage.east.seen();
     let mut reads = seen.iter().skip_while(|seen| !is_patch(seen)).skip(1).filter(|seen| seen.path.contains(&group));
     assert!(reads.next().unwrap().is_discovery());
-    assert!(reads.any(|seen| seen.path.starts_with(DEFINITIONS)));
+    assert!(reads.any(|seen| seen.path.starts_with(CRDS)));
     assert_eq!(deployed.again().await.2, 0);
 }
 
 /// Admission can change a schema on another's write, and leaves it in our managed fields.
 #[tokio::test]
-async fn definition_is_written_if_its_schema_differs_and_read_if_it_is_not_established() {
+async fn crd_is_written_if_its_schema_differs_and_read_if_it_is_not_established() {
     let deployed = Deployed::first("other-schema", |_| vec![gadgets(&new_group())]).await;
     let east = &deployed.stage.east;
-    east.add(Rule::get(DEFINITIONS, replacing(r#""integer""#, r#""number""#)).whole().times(1));
+    east.add(Rule::get(CRDS, replacing(r#""integer""#, r#""number""#)).whole().times(1));
     let (_, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (1, 1));
 
-    east.add(Rule::get(DEFINITIONS, replacing(r#""Established""#, r#""Other""#)).whole().times(1));
+    east.add(Rule::get(CRDS, replacing(r#""Established""#, r#""Other""#)).whole().times(1));
     let (_, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches, east.count(|seen| seen.path.contains("/gadgets."))), (1, 0, 1));
 }
 
 #[tokio::test]
-async fn definitions_that_were_listed_ahead_are_listed_again_if_another_run_came_in_between() {
+async fn crds_that_were_listed_ahead_are_listed_again_if_another_run_came_in_between() {
     let deployed = Deployed::first("listed-ahead", |_| vec![gadgets(&new_group())]).await;
     let east = &deployed.stage.east;
     // What is read before the lock is the state after another run than the last.
     east.add(Rule::get("/leases/", replacing("SUCCEEDED", "PARTIAL")).times(1));
-    east.add(Rule::get(DEFINITIONS, replacing(r#""integer""#, r#""number""#)).whole().times(1));
+    east.add(Rule::get(CRDS, replacing(r#""integer""#, r#""number""#)).whole().times(1));
     let (_, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (2, 0));
 }
@@ -428,7 +428,7 @@ async fn values_that_are_stored_in_another_form_cost_no_write() {
 
 /// A definition and its objects, twice: the second time nothing is written, and the definition is found to be served.
 #[tokio::test]
-async fn definition_of_the_design_and_its_objects_are_left_as_they_are() {
+async fn crd_of_the_design_and_its_objects_are_left_as_they_are() {
     let group = new_group();
     let deployed = Deployed::set("definition", |stage| {
         vec![

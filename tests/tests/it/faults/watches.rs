@@ -52,6 +52,6 @@ async fn objects_in_many_namespaces_are_watched_together_and_beside_the_writes()
 async fn who_may_not_watch_all_namespaces_watches_each() {
     let stage = Stage::set("own-namespaces").await;
     let refusal = Canned::refusal(403, "Forbidden", "not all of them", json!(null));
-    stage.east.add(Rule::watch("/apis/apps/v1/deployments", Fault::Answer(refusal)).whole());
+    stage.east.add(Rule::watch("/apis/apps/v1/deployments", Fault::Respond(refusal)).whole());
     assert_eq!(watches(&stage).await, (NAMESPACES, 1));
 }

@@ -85,7 +85,7 @@ async fn job_is_recreated_only_if_that_is_asked_for_and_the_new_one_is_valid() {
     let place = Place::new("recreated").await;
     let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "one"}]});
     let job = with(&with(&place.object("Job", "job"), "apiVersion", "batch/v1"), "spec template spec", pod);
-    let recreating = |job: &Value| place.request(&[job]).options(|it| it.recreate_immutable = true);
+    let recreating = |job: &Value| place.request(&[job]).options(|options| options.recreate_immutable = true);
     place.request(&[&job]).run(Verdict::Succeeded).await;
     let pods = kube::Api::<k8s_openapi::api::core::v1::Pod>::namespaced(place.client.clone(), &place.name);
     let uid = async || text(&place.get(&job).await["metadata"]["uid"]).to_owned();
@@ -117,6 +117,7 @@ async fn option_of_the_run_does_not_recreate_a_claim() {
     let claim = place.object("PersistentVolumeClaim", "data");
     place.request(&[&claim]).run(Verdict::Succeeded).await;
     let request = place.request(&[&with(&claim, "spec accessModes", json!(["ReadWriteMany"]))]);
-    assert_refused(&request.options(|it| it.recreate_immutable = true), "IMMUTABLE", "would destroy data").await;
+    assert_refused(&request.options(|options| options.recreate_immutable = true), "IMMUTABLE", "would destroy data")
+        .await;
     assert!(place.get(&claim).await["metadata"]["deletionTimestamp"].is_null());
 }

@@ -15,7 +15,7 @@ async fn design_that_took_an_object_over_owns_it_alone() {
     let map = |data: Value| with(&place.object("ConfigMap", "map"), "data", data);
     let both = map(json!({"a": "1", "b": "1"}));
     Request::of(&design(&format!("{}-a", place.name), &[&both])).run(Verdict::Succeeded).await;
-    place.request(&[&both]).options(|it| it.set_existing(Existing::TakeOver)).run(Verdict::Succeeded).await;
+    place.request(&[&both]).options(|options| options.set_existing(Existing::TakeOver)).run(Verdict::Succeeded).await;
     agreed(&place.request(&[&map(json!({"a": "2"}))]), &both, Change::Configured).await;
     assert_eq!(place.get(&both).await["data"], json!({"a": "2"}));
 }
@@ -60,7 +60,8 @@ async fn what_a_former_tool_keeps_is_named_and_goes_when_it_is_taken_over() {
         assert_warn(&agreed(&place.request(&[&web]), &web, Change::Configured).await, &stays);
 
         let web = container(&web, "image", "two");
-        let taking = |name: &str| place.request(&[&web]).options(|it| it.take_over_managers = vec![name.into()]);
+        let taking =
+            |name: &str| place.request(&[&web]).options(|options| options.take_over_managers = vec![name.into()]);
         assert_refused(&taking("somebody"), "CONFLICT", "take_over_managers").await;
         assert_warn(&agreed(&taking(manager), &web, Change::Configured).await, &["removed", "env[name=OLD]"]);
         let live = place.get(&web).await;
@@ -118,7 +119,7 @@ async fn placeholders_do_not_overwrite_what_controllers_fill_in() {
     until(async || place.get(&role).await["rules"][0].is_object()).await;
     place.edit("injector", &hooks, json!({"webhooks": hook("Y2E=")})).await;
     assert_proven(&place.request(&[&role, &hooks]), &role).await;
-    let [role, hooks] = [role, hooks].map(|it| with(&it, "metadata labels a", "b"));
+    let [role, hooks] = [role, hooks].map(|object| with(&object, "metadata labels a", "b"));
     agreed(&place.request(&[&role, &hooks]).options(force), &hooks, Change::Configured).await;
     assert_eq!(place.get(&hooks).await["webhooks"][0]["clientConfig"]["caBundle"], "Y2E=");
 }
@@ -161,12 +162,12 @@ async fn managed_fields_of_a_version_that_lacks_a_field_are_named_as_the_cause()
     };
     let string = json!({"type": "string"});
     let versions = json!([version("v1", json!({"a": string})), version("v2", json!({"a": string, "b": string}))]);
-    let definition = with(&object("CustomResourceDefinition", "", &place.name), "spec versions", versions);
+    let crd = with(&object("CustomResourceDefinition", "", &place.name), "spec versions", versions);
     let widget = with(&place.object("Widget", "widget"), "spec a", "1");
-    place.request(&[&definition, &widget]).run(Verdict::Succeeded).await;
+    place.request(&[&crd, &widget]).run(Verdict::Succeeded).await;
     place.edit("operator", &widget, json!({"metadata": {"labels": {"seen": "yes"}}})).await;
     let widget = with(&with(&widget, "apiVersion", format!("{}.example/v2", place.name)), "spec b", "2");
-    assert_refused(&place.request(&[&definition, &widget]), "INVALID", "managed fields name another version").await;
+    assert_refused(&place.request(&[&crd, &widget]), "INVALID", "managed fields name another version").await;
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ async fn follow(section: &str, file: &str, before: &str) {
     user.write(file, &web(&["KEPT"]));
 
     let page = read("docs/guides/migrating.md");
-    let section = page.split("\n## ").find(|it| it.starts_with(section)).unwrap();
+    let section = page.split("\n## ").find(|candidate| candidate.starts_with(section)).unwrap();
     let commands: String = section.split("```").filter_map(|block| block.strip_prefix("sh")).collect();
     run(&commands).await.ends(0, &["env[name=OLD]", "nothing to change"]);
 

@@ -133,7 +133,7 @@ async fn dry_run_of_an_undeploy_knows_that_a_failed_prune_on_one_cluster_ends_th
     run(request(name, [&[base.clone(), user.clone()], &[base.clone(), other.clone()]])).await;
     let pair = Pair::shared().await;
     let proxy = Proxy::before(pair.world.east()).await.unwrap();
-    proxy.add(Rule::delete("/configmaps/user", Fault::Answer(Canned::status(403))));
+    proxy.add(Rule::delete("/configmaps/user", Fault::Respond(Canned::status(403))));
     // On east, `base` is no step. It would fail with its dependent, and that alone would end the prune.
     let mut undeploy = request(name, [std::slice::from_ref(&other), std::slice::from_ref(&base)]);
     undeploy.set_operation(v1::Operation::Undeploy);

@@ -15,7 +15,7 @@ pub(super) struct Names {
 }
 
 /// Returns the definitions, which must exist before their objects.
-pub(super) fn definitions(names: &Names) -> Vec<Value> {
+pub(super) fn crds(names: &Names) -> Vec<Value> {
     let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {
         "spec": {"type": "object", "properties": {
             "size": {"type": "integer", "default": 3},
@@ -25,7 +25,7 @@ pub(super) fn definitions(names: &Names) -> Vec<Value> {
         }},
         "status": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
     }}});
-    let definition = |scope: &str, plural: &str, kind: &str| {
+    let crd = |scope: &str, plural: &str, kind: &str| {
         let group = format!("{}.example", names.tag);
         json!({
             "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
@@ -39,7 +39,7 @@ pub(super) fn definitions(names: &Names) -> Vec<Value> {
                      ]},
         })
     };
-    vec![definition("Namespaced", "gadgets", "Gadget"), definition("Cluster", "engines", "Engine")]
+    vec![crd("Namespaced", "gadgets", "Gadget"), crd("Cluster", "engines", "Engine")]
 }
 
 /// Returns all other objects.

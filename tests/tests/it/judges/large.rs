@@ -104,12 +104,13 @@ fn comparable(value: &mut Value) {
         "nodePort",
         "observedGeneration",
     ];
-    const MARKS: [&str; 4] =
+    const OWNERSHIP_PREFIXES: [&str; 4] =
         ["design.meshery.io/", "component.meshery.io/", "switchyard.meshery.io/", "switchyard.dev/"];
     match value {
         Value::Object(members) => {
             members.retain(|key, _| {
-                !OF_THE_CLUSTER.contains(&key.as_str()) && !MARKS.iter().any(|mark| key.starts_with(mark))
+                !OF_THE_CLUSTER.contains(&key.as_str())
+                    && !OWNERSHIP_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
             });
             members.values_mut().for_each(comparable);
             // A map that had only marks is missing in the other object.
@@ -157,8 +158,8 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
             cluster.client().await.unwrap().request::<Value>(request).await.unwrap();
         }
     }
-    let definitions = kinds::definitions(&names);
-    let mut all = definitions.clone();
+    let crds = kinds::crds(&names);
+    let mut all = crds.clone();
     all.extend(kinds::objects(&names));
     assert!(all.len() > 250, "{} objects are no large design", all.len());
 
@@ -178,8 +179,8 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     let tools = Toolbox::get(&[Tool::Kubectl]).await.unwrap();
     let folder = Folder::new("large").unwrap();
     let list = |items: &[Value]| json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string();
-    let first = folder.write("definitions.json", &list(&definitions)).unwrap();
-    let rest = folder.write("objects.json", &list(&all[definitions.len()..])).unwrap();
+    let first = folder.write("definitions.json", &list(&crds)).unwrap();
+    let rest = folder.write("objects.json", &list(&all[crds.len()..])).unwrap();
     kubectl(peer, &tools, &folder, &["apply", "--server-side", "-f", first.to_str().unwrap()]);
     kubectl(peer, &tools, &folder, &["wait", "--for=condition=Established", "--timeout=120s", "crd", "--all"]);
     kubectl(peer, &tools, &folder, &["apply", "--server-side", "-f", rest.to_str().unwrap()]);

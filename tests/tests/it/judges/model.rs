@@ -33,17 +33,17 @@ pub(super) fn endings(needs: &[Vec<usize>], fates: &[Vec<Fate>]) -> Vec<Ending> 
     // Not in the order of components: each is derived from those it needs, until all are known.
     while known.iter().any(Option::is_none) {
         for component in 0..needs.len() {
-            let answered: Option<Vec<_>> = needs[component].iter().map(|&need| known[need].clone()).collect();
-            if let (None, Some(answered)) = (&known[component], answered) {
-                known[component] = Some(ending(&needs[component], &answered, &fates[component]));
+            let need_endings: Option<Vec<_>> = needs[component].iter().map(|&need| known[need].clone()).collect();
+            if let (None, Some(need_endings)) = (&known[component], need_endings) {
+                known[component] = Some(ending(&needs[component], &need_endings, &fates[component]));
             }
         }
     }
     known.into_iter().flatten().collect()
 }
 
-fn ending(needs: &[usize], answered: &[Ending], fates: &[Fate]) -> Ending {
-    let short = needs.iter().zip(answered).filter(|(_, ending)| **ending != Ending::Succeeded);
+fn ending(needs: &[usize], need_endings: &[Ending], fates: &[Fate]) -> Ending {
+    let short = needs.iter().zip(need_endings).filter(|(_, ending)| **ending != Ending::Succeeded);
     let by: BTreeSet<usize> = short.clone().map(|(&need, _)| need).collect();
     if !by.is_empty() {
         let roots = short.flat_map(|(&need, ending)| match ending {

@@ -161,9 +161,9 @@ async fn fields_that_a_policy_rewrites_are_reported() {
         let outcome = run(cluster, request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
         let painted = outcome.target("painted", "main").unwrap();
-        let reported: Vec<_> = painted.altered.iter().map(|it| (&*it.path, &*it.before, &*it.after)).collect();
+        let reported: Vec<_> = painted.altered.iter().map(|diff| (&*diff.path, &*diff.before, &*diff.after)).collect();
         assert_eq!(reported, [("data.colour", "\"blue\"", "\"grey\"")]);
-        assert!(painted.warnings.iter().any(|it| it.contains("data.colour")), "{:?}", painted.warnings);
+        assert!(painted.warnings.iter().any(|warning| warning.contains("data.colour")), "{:?}", painted.warnings);
         // An added field is not a contradiction.
         assert!(outcome.target("plain", "main").unwrap().altered.is_empty());
     }

@@ -113,16 +113,16 @@ fn site(clusters_differ: bool, component: usize, cluster: usize) -> &'static str
 
 /// Draws the proxy's rules for one object in a deploy, and the expected result.
 fn trouble_up(dice: &mut Dice, path: &str) -> (Vec<Rule>, Fate) {
-    let answer = |code, reason: &str| Fault::Answer(Canned::refusal(code, reason, "not today", json!({})));
+    let respond = |code, reason: &str| Fault::Respond(Canned::refusal(code, reason, "not today", json!({})));
     let patch = |fault| Rule::patch(path, fault).whole();
     match dice.below(100) {
-        0..5 => (vec![patch(answer(403, "Forbidden"))], Fate::Refused),
-        5..9 => (vec![patch(answer(422, "Invalid"))], Fate::Refused),
+        0..5 => (vec![patch(respond(403, "Forbidden"))], Fate::Refused),
+        5..9 => (vec![patch(respond(422, "Invalid"))], Fate::Refused),
         // Repeatedly closed connections would also affect other objects, which the model does not expect.
         9..12 => (vec![Rule::any(path, Fault::Lose(Loss::Reset)).whole()], Fate::Unknown),
-        12..17 => (vec![patch(answer(503, "ServiceUnavailable")).times(1)], Fate::Done),
+        12..17 => (vec![patch(respond(503, "ServiceUnavailable")).times(1)], Fate::Done),
         17..22 => (vec![patch(Fault::Lose(Loss::HalfBody)).times(1)], Fate::Done),
-        22..25 => (vec![patch(answer(500, "InternalError")).times(1)], Fate::Done),
+        22..25 => (vec![patch(respond(500, "InternalError")).times(1)], Fate::Done),
         _ => (Vec::new(), Fate::Done),
     }
 }
@@ -134,12 +134,12 @@ fn has_leases(seed: u64) -> bool {
 
 /// Draws the same for an existing object in an undeploy.
 fn trouble_down(dice: &mut Dice, path: &str, has_leases: bool) -> (Vec<Rule>, Fate) {
-    let answer = |code, reason: &str| Fault::Answer(Canned::refusal(code, reason, "not today", json!({})));
+    let respond = |code, reason: &str| Fault::Respond(Canned::refusal(code, reason, "not today", json!({})));
     match dice.below(100) {
-        0..6 => (vec![Rule::delete(path, answer(403, "Forbidden")).whole()], Fate::Refused),
+        0..6 => (vec![Rule::delete(path, respond(403, "Forbidden")).whole()], Fate::Refused),
         // With Leases an undeploy reads an object only after a lost response, so whether this hits would be chance.
-        6..10 if !has_leases => (vec![Rule::get(path, answer(403, "Forbidden")).whole()], Fate::Refused),
-        10..15 => (vec![Rule::delete(path, answer(503, "ServiceUnavailable")).whole().times(1)], Fate::Done),
+        6..10 if !has_leases => (vec![Rule::get(path, respond(403, "Forbidden")).whole()], Fate::Refused),
+        10..15 => (vec![Rule::delete(path, respond(503, "ServiceUnavailable")).whole().times(1)], Fate::Done),
         15..20 => (vec![Rule::delete(path, Fault::Lose(Loss::BeforeHeaders)).whole().times(1)], Fate::Done),
         _ => (Vec::new(), Fate::Done),
     }
@@ -257,7 +257,7 @@ impl<'a> Trial<'a> {
     /// Compares the outcome of a run with the model.
     fn compare(&self, outcome: &client::Outcome, endings: &[Ending], needs: &[Vec<usize>], method: &str) {
         let components = &self.drawn.components;
-        let index = |name: &str| components.iter().position(|it| it.name == name).unwrap();
+        let index = |name: &str| components.iter().position(|component| component.name == name).unwrap();
         assert_eq!(outcome.results.len(), components.len(), "seed {}: every component has one result", self.seed);
         assert_eq!(outcome.summary.rows.len(), components.len(), "seed {}: and one row", self.seed);
         for (component, ending) in components.iter().zip(endings) {
@@ -309,11 +309,11 @@ impl<'a> Trial<'a> {
         let mut ended = BTreeMap::new();
         for event in &outcome.events {
             match &event.event {
-                Some(Event::StepStarted(it)) => {
-                    started.insert(it.component.clone(), event.sequence);
+                Some(Event::StepStarted(step)) => {
+                    started.insert(step.component.clone(), event.sequence);
                 }
-                Some(Event::StepResult(it)) => {
-                    ended.insert(it.component.clone().unwrap_or_default().name, event.sequence);
+                Some(Event::StepResult(result)) => {
+                    ended.insert(result.component.clone().unwrap_or_default().name, event.sequence);
                 }
                 _ => {}
             }
@@ -354,8 +354,8 @@ impl<'a> Trial<'a> {
             for (place, cluster) in self.clusters.clusters().iter().enumerate() {
                 if self.there[index][place] == Some(true) && dice.percent(2) {
                     let label = json!({"metadata": {"labels": {"design.meshery.io/id": "another"}}});
-                    let answer = ask(cluster, "PATCH", &component.path, "application/merge-patch+json", &label).await;
-                    answer.expect("it is there");
+                    let response = ask(cluster, "PATCH", &component.path, "application/merge-patch+json", &label).await;
+                    response.expect("it is there");
                     strangers.push((index, place));
                 }
             }
@@ -395,6 +395,7 @@ async fn designs_and_faults_at_random_come_out_as_the_rules_say() {
         Ok(seed) => vec![seed.parse().expect("SWITCHYARD_SEED is a number")],
         Err(_) => (1..=SEEDS).collect::<Vec<_>>(),
     };
-    let clusters = CLUSTERS.iter().fold(ControlPlane::builder(), |it, name| it.cluster(name)).start().await.unwrap();
+    let clusters =
+        CLUSTERS.iter().fold(ControlPlane::builder(), |builder, name| builder.cluster(name)).start().await.unwrap();
     stream::iter(seeds).for_each_concurrent(AT_ONCE, |seed| try_one(&clusters, seed)).await;
 }

@@ -26,8 +26,8 @@ async fn post(cluster: &Cluster, path: &str, object: &Value, who: &Kubeconfig) -
 async fn as_account(cluster: &Cluster, namespace: &str) -> Kubeconfig {
     let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
     let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{ACCOUNT}/token");
-    let answer = post(cluster, &path, &request, &cluster.kubeconfig_admin()).await.unwrap();
-    cluster.kubeconfig(Credential::Token(answer["status"]["token"].as_str().unwrap().to_owned()))
+    let response = post(cluster, &path, &request, &cluster.kubeconfig_admin()).await.unwrap();
+    cluster.kubeconfig(Credential::Token(response["status"]["token"].as_str().unwrap().to_owned()))
 }
 
 /// Reports whether the API server allows a request.

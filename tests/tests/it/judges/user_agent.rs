@@ -40,7 +40,8 @@ async fn every_request_to_an_api_server_names_the_program_and_the_run() {
         event.user.username == user && event.verb == "delete" && event.is_about("leases", "kube-system")
     };
     world.cluster().audit_has(LIMIT, is_release).await.unwrap();
-    let asked: Vec<_> = world.cluster().audit().unwrap().into_iter().filter(|it| it.user.username == user).collect();
+    let asked: Vec<_> =
+        world.cluster().audit().unwrap().into_iter().filter(|event| event.user.username == user).collect();
     let runs = [outcome, removed].map(|outcome| format!(" run/{}", outcome.summary.run_id));
     for event in &asked {
         assert!(event.user_agent.starts_with("switchyard-executor/"), "{event:?}");
@@ -60,15 +61,15 @@ async fn listener() -> (std::net::SocketAddr, mpsc::UnboundedReceiver<String>) {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let reported = reported.clone();
-            let answer = hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
+            let handler = hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
                 let agent = request.headers().get(http::header::USER_AGENT);
                 reported.send(agent.map_or_else(String::new, |agent| agent.to_str().unwrap().to_owned())).ok();
-                let answer = http::Response::builder().header("content-type", "application/grpc");
-                let answer = answer.header("grpc-status", "12").body(Empty::<bytes::Bytes>::new()).unwrap();
-                async move { Ok::<_, Infallible>(answer) }
+                let response = http::Response::builder().header("content-type", "application/grpc");
+                let response = response.header("grpc-status", "12").body(Empty::<bytes::Bytes>::new()).unwrap();
+                async move { Ok::<_, Infallible>(response) }
             });
             let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
-                .serve_connection(TokioIo::new(stream), answer);
+                .serve_connection(TokioIo::new(stream), handler);
             tokio::spawn(connection);
         }
     });

@@ -17,7 +17,7 @@ use crate::{
 
 /// Returns a namespace, a definition, an object that needs both, and a workload.
 fn design(group: &str, namespace: &str) -> Design {
-    let definition = format!(
+    let crd = format!(
         "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
          [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, properties: \
          {{spec: {{type: object, x-kubernetes-preserve-unknown-fields: true}}}}}}}}}}]}}}}"
@@ -28,12 +28,7 @@ fn design(group: &str, namespace: &str) -> Design {
                     {containers: [{name: app, image: app, ports: [{containerPort: 80}]}]}}";
     Design::new()
         .component(namespace, ("v1", "Namespace"), &[], "{}")
-        .component(
-            &format!("gadgets.{group}"),
-            ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
-            &[],
-            &definition,
-        )
+        .component(&format!("gadgets.{group}"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"), &[], &crd)
         .component("gadget", (&version, "Gadget"), &[], &format!("{{{within}, spec: {{size: 3}}}}"))
         .config_map("settings", namespace, &[])
         .component("web", ("apps/v1", "Deployment"), &["settings"], &format!("{{{within}, spec: {{{workload}}}}}"))
@@ -103,9 +98,17 @@ async fn goes_up_and_down(control_plane: Builder, version: &str) {
     let up = client::deploy(design.text(), &["main"]);
     let down = PlanRequest { operation: Operation::Undeploy.into(), ..up.clone() };
 
-    let rehearsal = run(cluster, PlanRequest { dry_run: true, ..up.clone() }).await;
-    assert!(rehearsal.started().unwrap().clusters[0].version.starts_with(version), "{:?}", rehearsal.started());
-    assert!(rehearsal.summary.counts.get("failed").is_none_or(|&count| count == 0), "{:#?}", rehearsal.results);
+    let dry_run_outcome = run(cluster, PlanRequest { dry_run: true, ..up.clone() }).await;
+    assert!(
+        dry_run_outcome.started().unwrap().clusters[0].version.starts_with(version),
+        "{:?}",
+        dry_run_outcome.started()
+    );
+    assert!(
+        dry_run_outcome.summary.counts.get("failed").is_none_or(|&count| count == 0),
+        "{:#?}",
+        dry_run_outcome.results
+    );
     assert_all(&run(cluster, up.clone()).await, Change::Created);
     assert_all(&run(cluster, up.clone()).await, Change::Unchanged);
     let again = run(cluster, PlanRequest { dry_run: true, ..up.clone() }).await;

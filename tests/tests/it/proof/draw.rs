@@ -320,7 +320,7 @@ pub(super) async fn define(server: &Server) {
         "either": {"x-kubernetes-int-or-string": true},
         "filled": {"type": "object", "default": {}, "properties": {"in": {"type": "string", "default": "here"}}},
     }));
-    let definition = json!({
+    let crd = json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": "gadgets.proof.example"},
         "spec": {
@@ -330,7 +330,7 @@ pub(super) async fn define(server: &Server) {
         },
     });
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    server.ask("POST", path, "application/json", &definition).await.expect("the definition is taken");
+    server.ask("POST", path, "application/json", &crd).await.expect("the definition is taken");
     until_schema_is_published(&server.client, "proof.example/v1").await;
     let collection = format!("/apis/proof.example/v1/namespaces/{}/{plural}", server.namespace);
     eventually("the kind to be served", async || server.get(&collection).await.is_some()).await;

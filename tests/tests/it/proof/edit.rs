@@ -114,7 +114,9 @@ fn is_open(path: &str) -> bool {
     let of_the_server =
         ["/metadata/managedFields", "/metadata/uid", "/metadata/resourceVersion", "/metadata/creationTimestamp"];
     let identity = ["", "/apiVersion", "/kind", "/metadata", "/metadata/name", "/metadata/namespace", "/spec"];
-    !identity.contains(&path) && !of_the_server.iter().any(|it| path.starts_with(it)) && !path.starts_with("/status")
+    !identity.contains(&path)
+        && !of_the_server.iter().any(|prefix| path.starts_with(prefix))
+        && !path.starts_with("/status")
 }
 
 /// Returns another value of the same type.
@@ -135,7 +137,7 @@ fn other(dice: &mut Dice, value: &Value) -> Value {
 pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
     let is_leaf = |_: &str, value: &Value| !value.is_object() && !value.is_array();
     let leaves = places(object, |path, value| is_open(path) && is_leaf(path, value));
-    let holders = places(object, |path, value| is_open(path) && (value.is_object() || value.is_array()));
+    let parents = places(object, |path, value| is_open(path) && (value.is_object() || value.is_array()));
     match dice.below(10) {
         0..5 if !leaves.is_empty() => {
             let place = dice.one_of(&leaves);
@@ -153,8 +155,8 @@ pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
             }
             format!("{place} is gone")
         }
-        _ if !holders.is_empty() => {
-            let place = dice.one_of(&holders);
+        _ if !parents.is_empty() => {
+            let place = dice.one_of(&parents);
             match object.pointer_mut(place).unwrap() {
                 Value::Object(map) => _ = map.insert("added".into(), json!("x")),
                 Value::Array(items) => {

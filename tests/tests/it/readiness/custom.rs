@@ -13,7 +13,7 @@ use crate::{
     world::{RUNS_OUT, World, eventually},
 };
 
-const DEFINITION: (&str, &str) = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
+const CRD: (&str, &str) = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
 
 fn new_group() -> String {
     format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8])
@@ -26,7 +26,7 @@ async fn define(world: &World, group: &str, kind: &str, more: Value) {
         "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}});
     version.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     let spec = json!({"spec": {"group": group, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": [version]}});
-    let design = Design::new().component(&format!("{plural}.{group}"), DEFINITION, &[], &spec.to_string());
+    let design = Design::new().component(&format!("{plural}.{group}"), CRD, &[], &spec.to_string());
     let outcome = world.run(client::deploy(design.text(), &["main"])).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
 }
@@ -36,7 +36,7 @@ async fn set_status(api: &Api<DynamicObject>, name: &str, status: Value) {
 }
 
 #[tokio::test]
-async fn kinds_without_a_rule_are_judged_by_conventions_and_their_definition() {
+async fn kinds_without_a_rule_are_judged_by_conventions_and_their_crd() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("conventions").await.unwrap();
     let group = new_group();
@@ -146,7 +146,7 @@ async fn status_written_right_after_the_object_counts_in_every_run() {
         let own = format!("{{metadata: {{namespace: {namespace}}}, spec: {{size: {size}}}}}");
         let design = versions.next_version().component("engine", (&format!("{group}/v1"), "Engine"), &[], &own);
         let controller = async {
-            while engines.get_opt("engine").await.unwrap().is_none_or(|it| it.data["spec"]["size"] != size) {}
+            while engines.get_opt("engine").await.unwrap().is_none_or(|engine| engine.data["spec"]["size"] != size) {}
             set_status(&engines, "engine", json!({"phase": "Ready", "size": size})).await;
         };
         let (outcome, ()) = tokio::join!(world.run(requiring(&design, 110)), controller);

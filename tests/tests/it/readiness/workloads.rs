@@ -37,9 +37,9 @@ async fn late_workload_says_why_and_only_then_are_pods_read() {
     world.run(client::deploy(design.text(), &["main"])).await;
     let reads_pods = || {
         let requests = world.cluster().audit().unwrap();
-        requests
-            .iter()
-            .any(|it| it.user.username == "sandbox-admin" && it.verb == "list" && it.is_about("pods", &namespace))
+        requests.iter().any(|event| {
+            event.user.username == "sandbox-admin" && event.verb == "list" && event.is_about("pods", &namespace)
+        })
     };
     assert!(!reads_pods());
     let outcome = world.run(waiting(&design, 2 * RUNS_OUT)).await;
@@ -204,7 +204,7 @@ async fn stalled_deployment_gets_time_to_recover_only_if_the_run_changes_somethi
     let outcome = world.run(requiring(&design().config_map("later", &namespace, &["web"]), 110)).await;
     says(&outcome, "web", Readiness::Stalled, &["ProgressDeadlineExceeded"]);
     assert_eq!(target(&outcome, "web").change(), Change::Unchanged);
-    let has_waited = outcome.events.iter().any(|it| matches!(it.event, Some(Event::StepProgress(_))));
+    let has_waited = outcome.events.iter().any(|response| matches!(response.event, Some(Event::StepProgress(_))));
     assert!(!has_waited, "{:#?}", outcome.events);
 
     let account = format!("{{metadata: {{namespace: {namespace}}}}}");

@@ -126,7 +126,9 @@ async fn aggregated_role_goes_before_its_parts() {
         until(async || case.live(&whole).await["rules"].is_array()).await;
         proxy.forget();
         case.run("undeploy", files).await.ends(0, &["2 deleted"]);
-        let sent = |name| proxy.seen().iter().rfind(|it| it.method == "DELETE" && it.path.ends_with(name)).unwrap().at;
+        let sent = |name| {
+            proxy.seen().iter().rfind(|request| request.method == "DELETE" && request.path.ends_with(name)).unwrap().at
+        };
         assert!(sent("-part") >= sent("-whole") + delay, "the part did not wait for the deletion of the whole");
     }
 }

@@ -91,11 +91,14 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
     });
     let (failed, seen): (Vec<_>, Vec<_>) = histories.buffer_unordered(AT_ONCE).unzip().await;
     let mut counts = BTreeMap::<String, usize>::new();
-    seen.into_iter().flatten().for_each(|it| *counts.entry(it).or_default() += 1);
+    seen.into_iter().flatten().for_each(|observation| *counts.entry(observation).or_default() += 1);
     eprintln!("{counts:?}");
     assert_eq!(failed.into_iter().flatten().collect::<Vec<_>>(), [0_u64; 0], "seeds that failed");
     for word in ["Deployed", "Undeployed", "RolledBack", "PartlyChanged", "Paused", "LosesLease", "EditedByHand"] {
-        assert!(seeds().is_some() || counts.keys().any(|it| it.contains(word)), "no history led to {word}");
+        assert!(
+            seeds().is_some() || counts.keys().any(|observation| observation.contains(word)),
+            "no history led to {word}"
+        );
     }
 }
 
@@ -109,7 +112,7 @@ async fn operate(apis: &[Api], namespace: &str) {
     let operator = placed(namespace, "Deployment", "operator");
     loop {
         for api in apis {
-            if api.get(&widget).await.is_some_and(|it| !lives(&it)) && api.has(&operator).await {
+            if api.get(&widget).await.is_some_and(|live| !lives(&live)) && api.has(&operator).await {
                 api.patch(&widget, &json!({"metadata": {"finalizers": null}})).await.ok();
             }
         }
@@ -203,8 +206,8 @@ impl History<'_> {
         let names =
             plans.each_ref().map(|plan| Vec::from_iter(plan.iter().map(|object| text(&object["metadata"]["name"]))));
         let summary = &outcome.summary;
-        let notes = summary.rows.iter().filter(|it| !it.because.is_empty());
-        let notes: Vec<_> = notes.map(|it| format!("{}: {:.200}", it.component, it.because)).collect();
+        let notes = summary.rows.iter().filter(|row| !row.because.is_empty());
+        let notes: Vec<_> = notes.map(|row| format!("{}: {:.200}", row.component, row.because)).collect();
         self.log.push(format!(
             "undeploy={undeploys} rollback={rolls_back} prune={prunes} wait={waits} {names:?} {:?}\n    {:?} {:?} {notes:?} {:?}",
             is_disturbed.then_some((trouble, CLUSTERS[at], moment)),
@@ -214,12 +217,12 @@ impl History<'_> {
         ));
         // A prune comes after the last step, and is not rolled back.
         let has_failed = summary.cancelled_by() == CancelledBy::Failure
-            || outcome.results.iter().any(|it| it.outcome() != switchyard_proto::v1::Outcome::Succeeded);
+            || outcome.results.iter().any(|result| result.outcome() != switchyard_proto::v1::Outcome::Succeeded);
         anyhow::ensure!(!has_failed || outcome.verdict() != Verdict::Succeeded, "the verdict hides a failure");
         let is_cut_short = is_disturbed && trouble != Trouble::EditedByHand && (prunes || undeploys);
         for (ix, name) in CLUSTERS.into_iter().enumerate() {
             let trouble = Some(trouble).filter(|_| is_disturbed && ix == at);
-            let state = summary.clusters.iter().find(|it| it.cluster == name).context("no state")?.state();
+            let state = summary.clusters.iter().find(|listed| listed.cluster == name).context("no state")?.state();
             self.seen.push(format!("{state:?} {trouble:?}"));
             let must_revert = rolls_back && has_failed && trouble.is_none();
             let may_not_know = is_cut_short || trouble == Some(Trouble::Paused);
@@ -292,8 +295,12 @@ impl History<'_> {
             };
             let pods = list("Pod").await;
             let objects = join_all([&MOUNTED[..], &["Deployment", "Widget"]].concat().into_iter().map(list)).await;
-            let objects = objects.concat().into_iter().filter(|it| it["metadata"]["labels"]["version"].is_string());
-            Snapshot { objects: objects.map(|it| (text(&it["metadata"]["name"]).to_owned(), it)).collect(), pods }
+            let objects =
+                objects.concat().into_iter().filter(|object| object["metadata"]["labels"]["version"].is_string());
+            Snapshot {
+                objects: objects.map(|object| (text(&object["metadata"]["name"]).to_owned(), object)).collect(),
+                pods,
+            }
         };
         join_all(self.apis.iter().map(snapshot)).await
     }

@@ -39,7 +39,12 @@ impl Case {
 
     async fn names(&self, resource: &str) -> Vec<String> {
         let list = self.api.send("GET", &resource.replace("NS", &self.id), &Value::Null).await.unwrap();
-        list["items"].as_array().unwrap().iter().map(|it| it["metadata"]["name"].as_str().unwrap().into()).collect()
+        list["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|object| object["metadata"]["name"].as_str().unwrap().into())
+            .collect()
     }
 }
 
@@ -50,7 +55,7 @@ async fn hooks_run_only_where_there_is_a_reason() {
     let config = case.config("app", "1");
     let marker = hook(&case.config("marker", "a"), PRE);
     let expect = async |arguments: &str, objects: &[&Value], because: Option<&str>| {
-        let before = case.api.get(&marker).await.map(|mut it| it["metadata"]["uid"].take());
+        let before = case.api.get(&marker).await.map(|mut live| live["metadata"]["uid"].take());
         let preview = case.run(&format!("deploy --dry-run {arguments}"), objects).await;
         preview.ends(0, &[because.unwrap_or("")]);
         assert_eq!(preview.out.contains("> run"), because.is_some(), "{}", preview.out);
@@ -229,7 +234,7 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
     let pod = hook(&with(&pod, "spec restartPolicy", "Never"), PRE);
     let proxy = Proxy::before(case.cluster).await.unwrap();
     let log = "login with canary-of-the-cluster and canary-of-the-plan\n\u{1b}[2Jno such table\n";
-    proxy.add(Rule::get("/pods/task/log", Fault::Answer(Canned::status(200).text(log))));
+    proxy.add(Rule::get("/pods/task/log", Fault::Respond(Canned::status(200).text(log))));
     case.user.write("proxy", &proxy.kubeconfig().to_string());
     let going =
         case.start(&format!("deploy --kubeconfig proxy -n {} --report r.html", case.id), &[&planned, &pod]).await;
@@ -262,7 +267,7 @@ async fn waves_and_hooks_of_argo_cd_wait_for_each_other() {
     let earlier = configs("-1");
     let later = configs("1");
     let [before, after, skipped] =
-        ["PreSync", "PostSync", "Skip"].map(|it| argo(&case.config(&it.to_lowercase(), ""), it));
+        ["PreSync", "PostSync", "Skip"].map(|phase| argo(&case.config(&phase.to_lowercase(), ""), phase));
     let run = async |arguments: &str, db: &Value| {
         let objects: Vec<_> = [&after, &skipped, &before, db].into_iter().chain(&later).chain(&earlier).collect();
         case.run(arguments, &objects).await

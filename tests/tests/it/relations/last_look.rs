@@ -51,7 +51,7 @@ async fn workload_that_is_scaled_up_gets_time_to_be_ready_again() {
 async fn object_is_read_if_its_watch_keeps_failing() {
     let case = Case::new("failing-watch").await;
     let proxy = Proxy::before(case.cluster).await.unwrap();
-    proxy.add(Rule::watch("/deployments", Fault::Answer(Canned::status(503).text("no streams"))));
+    proxy.add(Rule::watch("/deployments", Fault::Respond(Canned::status(503).text("no streams"))));
     case.user.write("gateway", &proxy.kubeconfig().to_string());
     let web = workload(&case.object("Deployment", "web"), "v1", &[]);
 

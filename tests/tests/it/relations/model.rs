@@ -38,9 +38,9 @@ fn version(object: &Value) -> (&str, &str) {
 }
 
 fn mounted(pod: &Value) -> impl Iterator<Item = &str> {
-    let name = |it| {
+    let name = |volume| {
         ["/configMap/name", "/secret/secretName", "/persistentVolumeClaim/claimName"]
-            .map(|path| Value::pointer(it, path))
+            .map(|path| Value::pointer(volume, path))
     };
     pod["volumes"].as_array().into_iter().flatten().flat_map(name).flatten().map(text)
 }
@@ -51,7 +51,7 @@ impl Snapshot {
     }
 
     fn versions(&self) -> BTreeSet<(&str, &str)> {
-        self.objects.values().filter(|it| lives(it)).map(version).collect()
+        self.objects.values().filter(|object| lives(object)).map(version).collect()
     }
 
     /// Returns the pods whose Deployment is there.
@@ -60,7 +60,7 @@ impl Snapshot {
     }
 
     fn is_mounted(&self, name: &str) -> bool {
-        self.pods().any(|pod| mounted(&pod["spec"]).any(|it| it == name))
+        self.pods().any(|pod| mounted(&pod["spec"]).any(|mounted_name| mounted_name == name))
     }
 }
 
@@ -68,7 +68,8 @@ impl Run<'_> {
     pub(super) fn check(&self) -> anyhow::Result<()> {
         let Self { before, after, state, .. } = *self;
         let running = after.pods().filter(|pod| lives(pod) && pod["status"]["phase"] == "Running");
-        let templates = after.objects.values().filter(|it| lives(it)).map(|it| &it["spec"]["template"]["spec"]);
+        let templates =
+            after.objects.values().filter(|object| lives(object)).map(|object| &object["spec"]["template"]["spec"]);
         for name in running.map(|pod| &pod["spec"]).chain(templates).flat_map(mounted) {
             ensure!(after.has(name), "{name} is mounted, and is gone");
         }
@@ -78,13 +79,14 @@ impl Run<'_> {
         let is = after.versions();
         let planned: BTreeSet<_> = self.plan.iter().map(version).collect();
         // A pod that kept an object may have gone by now.
-        let may_stay =
-            |name: &str| !planned.iter().any(|it| it.0 == name) && (before.is_mounted(name) || after.is_mounted(name));
+        let may_stay = |name: &str| {
+            !planned.iter().any(|object| object.0 == name) && (before.is_mounted(name) || after.is_mounted(name))
+        };
         let is_true = match state {
             State::Deployed => {
-                planned.is_subset(&is) && (!self.prunes || is.difference(&planned).all(|it| may_stay(it.0)))
+                planned.is_subset(&is) && (!self.prunes || is.difference(&planned).all(|object| may_stay(object.0)))
             }
-            State::Undeployed => planned.iter().all(|it| !after.objects.contains_key(it.0)),
+            State::Undeployed => planned.iter().all(|object| !after.objects.contains_key(object.0)),
             State::Untouched | State::RolledBack => was == is,
             State::PartlyChanged => was != is,
             State::Unknown => self.may_not_know,
@@ -92,7 +94,7 @@ impl Run<'_> {
         };
         ensure!(is_true, "the state is not {state:?}: {was:?} became {is:?}");
         let is_reverted =
-            was.is_subset(&is) && is.difference(&was).all(|it| !before.has(it.0) && after.is_mounted(it.0));
+            was.is_subset(&is) && is.difference(&was).all(|object| !before.has(object.0) && after.is_mounted(object.0));
         ensure!(!self.must_revert || is_reverted, "not rolled back: {was:?} became {is:?}");
         Ok(())
     }

@@ -56,14 +56,14 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
     case.api.restore(&theirs).await.unwrap();
     // The API server takes a moment to serve the new schema.
     let set = json!({"spec": {"backup": "daily"}});
-    until(async || case.api.patch(&theirs, &set).await.is_ok_and(|it| it["spec"] == set["spec"])).await;
+    until(async || case.api.patch(&theirs, &set).await.is_ok_and(|patched| patched["spec"] == set["spec"])).await;
 
     going.interrupt();
     going.end().await.ends(130, &["spec.backup", "partly changed"]);
     case.user.run(&format!("switchyard rollback --to {run} -y")).await.ends(0, &["left as it is", "spec.backup"]);
     case.run("deploy --dry-run", &[&old]).await.ends(0, &["may destroy data", "spec.backup"]);
     let proxy = Proxy::before(case.cluster).await.unwrap();
-    let forbidden = Fault::Answer(Canned::refusal(403, "Forbidden", "no", json!(null)));
+    let forbidden = Fault::Respond(Canned::refusal(403, "Forbidden", "no", json!(null)));
     proxy.add(Rule::get("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", forbidden).whole());
     case.user.write("narrow", &proxy.kubeconfig().to_string());
     let unlisted = format!("deploy --keep-crds-in-use --kubeconfig narrow -n {}", case.id);
@@ -71,7 +71,7 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
     // An API server stores deeper JSON than the executor parses.
     let deep = (0..200).fold(json!({}), |inner, _| json!({"a": inner}));
     let list = Canned::status(200).json(&json!({"kind": "WidgetList", "metadata": {}, "items": [deep]}));
-    proxy.add(Rule::get("/v1/widgets", Fault::Answer(list)));
+    proxy.add(Rule::get("/v1/widgets", Fault::Respond(list)));
     case.run(&unlisted, &[&old]).await.ends(0, &["left as it is", "cannot be parsed"]);
     assert_eq!(case.live(&old).await["spec"]["versions"], new["spec"]["versions"]);
 

@@ -55,7 +55,7 @@ async fn write_waits_for_a_webhook_of_the_same_manifests() {
     let proxy = Proxy::before(case.cluster).await.unwrap();
     let message = format!(r#"failed calling webhook "a.test": Post "https://hook.{}.svc:443/": no endpoints"#, case.id);
     let refusal = Canned::refusal(500, "InternalError", &message, json!(null)).retry_after(8);
-    proxy.add(Rule::patch("/configmaps/checked", Fault::Answer(refusal)).times(4));
+    proxy.add(Rule::patch("/configmaps/checked", Fault::Respond(refusal)).times(4));
     case.user.write(".kube/config", &proxy.kubeconfig().to_string());
     case.run("deploy --timeout 2m", &[&with(&service, "spec ports", json!([{"port": 443}])), &config])
         .await
@@ -101,7 +101,7 @@ async fn owner_of_a_claim_is_recreated_only_by_its_own_annotation() {
     case.api.restore(&with(&claim, "metadata ownerReferences", via)).await.unwrap();
 
     let proxy = Proxy::before(case.cluster).await.unwrap();
-    proxy.add(Rule::get("/configmaps/between", Fault::Answer(Canned::refusal(403, "Forbidden", "no", json!(null)))));
+    proxy.add(Rule::get("/configmaps/between", Fault::Respond(Canned::refusal(403, "Forbidden", "no", json!(null)))));
     case.user.write("narrow", &proxy.kubeconfig().to_string());
     let narrow = format!("deploy --recreate-immutable --kubeconfig narrow -n {}", case.id);
     case.run(&narrow, &[&crd, &database(2)]).await.ends(4, &["may own PersistentVolumeClaims", "between"]);
@@ -159,7 +159,7 @@ async fn renamed_or_recreated_service_is_written_although_its_node_port_is_freed
         r#"Service "new" is invalid: spec.ports[0].nodePort: Invalid value: 1: provided port is already allocated"#;
 
     for (arguments, class) in [("deploy --prune", "example.com/a"), ("deploy --recreate-immutable", "example.com/b")] {
-        let taken = Fault::Answer(Canned::refusal(422, "Invalid", message, json!(null)));
+        let taken = Fault::Respond(Canned::refusal(422, "Invalid", message, json!(null)));
         proxy.add(Rule::patch("/services/new", taken).after(1).times(1));
         proxy.forget();
         let new = service("new", class, &ports);
@@ -196,7 +196,7 @@ async fn run_is_refused_if_a_quota_refuses_its_lease() {
     let case = Case::new("lease-quota").await;
     let proxy = Proxy::before(case.cluster).await.unwrap();
     let message = r#"leases.coordination.k8s.io "a" is forbidden: exceeded quota: few, requested: count/leases=1"#;
-    let refusal = Fault::Answer(Canned::refusal(403, "Forbidden", message, json!(null)));
+    let refusal = Fault::Respond(Canned::refusal(403, "Forbidden", message, json!(null)));
     proxy.add(Rule::any("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", refusal).whole());
     case.user.write(".kube/config", &proxy.kubeconfig().to_string());
     let config = case.object("ConfigMap", "c");

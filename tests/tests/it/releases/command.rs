@@ -38,7 +38,7 @@ async fn subcommands_flags_variables_and_values_are_still_there() {
             }
             let words = helps[subcommand].get(*flag);
             assert!(
-                words.is_some_and(|words| rest.iter().all(|it| words.iter().any(|word| word == it))),
+                words.is_some_and(|words| rest.iter().all(|argument| words.iter().any(|word| word == argument))),
                 "{release} had `{line}`, and the help has {words:?}"
             );
         }
@@ -66,7 +66,7 @@ fn options(help: &str) -> BTreeMap<String, Vec<String>> {
 async fn exit_codes_and_json_are_as_they_were() {
     for release in since(FIRST) {
         let lines = replay(&user("session").await, &format!("tests/releases/{release}/command.jsonl"), VARYING).await;
-        assert!([0, 1, 2, 3, 4, 5, 130].iter().all(|code| lines.iter().any(|it| it.exit == *code)), "{release}");
+        assert!([0, 1, 2, 3, 4, 5, 130].iter().all(|code| lines.iter().any(|line| line.exit == *code)), "{release}");
     }
 }
 

@@ -25,7 +25,7 @@ use crate::{
 
 /// Reports whether a release wrote no tracking annotation, and derived an id from the name of a design in a Meshery response.
 fn is_before_format_3(release: &str) -> bool {
-    !since("b525fc5").any(|it| it == release)
+    !since("b525fc5").any(|later| later == release)
 }
 
 /// What a release left of `tests/releases/design.json`, under an id and in a namespace of the test's own.
@@ -62,7 +62,7 @@ impl Stored {
         let id = id_of_name(&namespace);
         let file = |name: &str| fixture(name, &namespace, &id);
         let mut objects: Vec<Value> =
-            file(&format!("{release}/objects.jsonl")).lines().map(|it| it.parse().unwrap()).collect();
+            file(&format!("{release}/objects.jsonl")).lines().map(|line| line.parse().unwrap()).collect();
         // The Lease of 9fe7bad exists during a run, and after a crash. By now it has expired.
         let mut stored_lease = with(&objects.pop().unwrap(), "metadata name", lease(&id)["metadata"]["name"].clone());
         move_listed_objects(&mut stored_lease, &namespace);
@@ -115,15 +115,15 @@ async fn objects_are_migrated_once_and_no_pod_restarts() {
     for release in RELEASES {
         let stored = Stored::by(release, str::to_owned).await;
         stored.request().run(Succeeded).await;
-        assert!(stored.request().run(Succeeded).await.targets().all(|it| it.attempts == 0), "{release}");
+        assert!(stored.request().run(Succeeded).await.targets().all(|target| target.attempts == 0), "{release}");
         until(async || stored.live(1).await["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "1")
             .await;
         let web = stored.live(1).await;
         assert_eq!(web["spec"], stored.objects[1]["spec"]);
-        let managers = web["metadata"]["managedFields"].as_array().unwrap().iter().map(|it| text(&it["manager"]));
+        let managers = web["metadata"]["managedFields"].as_array().unwrap().iter().map(|entry| text(&entry["manager"]));
         let name = &stored.namespace;
         assert_eq!(
-            managers.filter(|it| it.starts_with("switchyard")).collect::<Vec<_>>(),
+            managers.filter(|manager| manager.starts_with("switchyard")).collect::<Vec<_>>(),
             [format!("switchyard/{name}")]
         );
         assert_eq!(
@@ -148,7 +148,7 @@ async fn values_are_changed_and_dropped_as_the_dry_run_shows() {
                 json!([{"name": "cache", "configMap": {"name": "settings"}}]);
             let dry = Request(stored.request().dry()).run(Succeeded).await;
             let diff = &dry.result("settings").unwrap().targets[0].diff;
-            assert_eq!(diff.iter().map(|it| it.path.as_str()).collect::<Vec<_>>(), [path], "{release}");
+            assert_eq!(diff.iter().map(|field| field.path.as_str()).collect::<Vec<_>>(), [path], "{release}");
             assert_eq!(
                 stored.request().run(Succeeded).await.target("settings", "main").unwrap().change(),
                 Change::Configured
@@ -167,7 +167,7 @@ async fn rollback_of_the_migrating_run_restores_what_it_dropped() {
         stored.configuration(1)["spec"]["replicas"] = json!(-1);
         stored.design["components"][1]["metadata"] = json!({"dependsOn": ["settings"]});
         stored.design["components"].as_array_mut().unwrap().truncate(2);
-        stored.request().options(|it| it.set_on_failure(OnFailure::RollBack)).run(Failed).await;
+        stored.request().options(|options| options.set_on_failure(OnFailure::RollBack)).run(Failed).await;
         assert_eq!(stored.live(0).await["data"], stored.objects[0]["data"], "{release}");
     }
 }
@@ -198,7 +198,7 @@ async fn objects_are_pruned_and_undeployed_without_a_migration_and_possible_copi
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
-    for release in RELEASES.into_iter().filter(|it| is_before_format_3(it)) {
+    for release in RELEASES.into_iter().filter(|release| is_before_format_3(release)) {
         let mut stored = Stored::by(release, |name| derived::id(name, "")).await;
         stored.configuration(0)["data"] = json!({"colour": "red"});
         stored.design = json!({"id": stored.namespace, "patternFile": with(&stored.design, "id", "").to_string()});
@@ -234,7 +234,8 @@ async fn labels_and_annotations_since_format_3_are_still_written() {
                         // A digest that includes the names, and the schema of the server.
                         "switchyard.dev/applied" => assert!(found.is_string(), "{release}: {now}"),
                         "switchyard.dev/last-run" => {
-                            let [then, now] = [value, found].map(|it| text(it).parse::<Value>().unwrap());
+                            let [then, now] =
+                                [value, found].map(|annotation| text(annotation).parse::<Value>().unwrap());
                             let keys: Vec<_> = then.as_object().unwrap().keys().map(String::as_str).collect();
                             assert!(recorded::has(&now, &then, &keys), "{release}: {now}\nwas {then}");
                             assert_eq!((&now["operation"], &now["verdict"]), (&then["operation"], &then["verdict"]));

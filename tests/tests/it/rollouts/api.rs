@@ -64,14 +64,17 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
         (good[1..].to_vec(), "PLAN_INCOMPLETE"),
         (good[..3].to_vec(), "PLAN_INCOMPLETE"),
         ([&good[..], &good[1..]].concat(), "PLAN_INVALID"),
-        (changed(|it| it.stages[0].clusters.push("d".into())), "PLAN_INCOMPLETE"),
-        (changed(|it| it.stages[0].clusters.push("b".into())), "PLAN_INVALID"),
-        (changed(|it| it.stages.truncate(2)), "PLAN_INVALID"),
-        (changed(|it| it.stages[0].soak = Some(prost_types::Duration { seconds: -1, nanos: 0 })), "PLAN_INVALID"),
+        (changed(|strategy| strategy.stages[0].clusters.push("d".into())), "PLAN_INCOMPLETE"),
+        (changed(|strategy| strategy.stages[0].clusters.push("b".into())), "PLAN_INVALID"),
+        (changed(|strategy| strategy.stages.truncate(2)), "PLAN_INVALID"),
+        (
+            changed(|strategy| strategy.stages[0].soak = Some(prost_types::Duration { seconds: -1, nanos: 0 })),
+            "PLAN_INVALID",
+        ),
         ([good.clone(), vec![Part::Join(v1::Join { source_digest: vec![0; 65] })]].concat(), "PLAN_INVALID"),
         ([good.clone(), vec![Part::Join(v1::Join::default()); 2]].concat(), "PLAN_INVALID"),
-        (changed(|it| it.on_failure = 9), "PLAN_TOO_NEW"),
-        (changed(|it| it.stages[0].separate_approver = true), "ROLLOUT_REFUSED"),
+        (changed(|strategy| strategy.on_failure = 9), "PLAN_TOO_NEW"),
+        (changed(|strategy| strategy.stages[0].separate_approver = true), "ROLLOUT_REFUSED"),
         ([good.clone(), vec![Part::Cluster(client::context("c", "none"))]].concat(), "CLUSTER_UNUSABLE"),
     ] {
         let refusal = Rollout::start(&client, parts).await.unwrap_err();
@@ -93,7 +96,7 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
     let refusal =
         Rollout::start(&Client::connect(&planner.url(), &bare.url()).await.unwrap(), good.clone()).await.unwrap_err();
     assert!(refusal.message().contains("--store"), "{refusal}");
-    assert!(site.proxies.iter().all(|it| it.seen().is_empty()));
+    assert!(site.proxies.iter().all(|proxy| proxy.seen().is_empty()));
 
     let start = async |parts| {
         Rollout::start(
@@ -103,7 +106,10 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
         .await
     };
     assert_eq!(start(good.clone()).await.unwrap().id, start(good.clone()).await.unwrap().id);
-    assert_eq!(reason_and_message(&start(changed(|it| it.on_failure = 3)).await.unwrap_err()).0, "REQUEST_ID_REUSED");
+    assert_eq!(
+        reason_and_message(&start(changed(|strategy| strategy.on_failure = 3)).await.unwrap_err()).0,
+        "REQUEST_ID_REUSED"
+    );
     // A caller who does not ask to join may rely on the refusal.
     assert_eq!(reason_and_message(&Rollout::start(&client, good.clone()).await.unwrap_err()).0, "RUN_CONFLICT");
     let both = v1::ResumeRolloutRequest {
@@ -145,9 +151,10 @@ async fn runs_wait_for_a_place_and_are_counted_and_traced() {
     // Each cluster has three tasks, and its soak ends by reading and writing two Leases. The checks of a soak have no spans.
     let spans = 1 + 3 * (3 + 4);
     let trace = collector.wait_for(&stages[0].trace_id, LIMIT, |trace| trace.spans.len() >= spans).await.unwrap();
-    let mut linked: Vec<_> = trace.spans.iter().flat_map(|it| &it.links).map(|it| it.trace_id.clone()).collect();
-    let mut wanted: Vec<_> = runs.iter().map(|it| it.trace_id.clone()).chain([info.unwrap().trace_id]).collect();
-    [&mut linked, &mut wanted].into_iter().for_each(|it| it.sort());
+    let mut linked: Vec<_> =
+        trace.spans.iter().flat_map(|span| &span.links).map(|link| link.trace_id.clone()).collect();
+    let mut wanted: Vec<_> = runs.iter().map(|run| run.trace_id.clone()).chain([info.unwrap().trace_id]).collect();
+    [&mut linked, &mut wanted].into_iter().for_each(|trace_ids| trace_ids.sort());
     assert_eq!((runs.len(), trace.spans.len(), linked), (6, spans, wanted), "{}", trace.tree());
 }
 
@@ -158,13 +165,18 @@ async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
     let (client, _planner, executor) = serve(&site, Program::Executor.prepare().arg("--max-runs=1")).await;
     let mut rollout = Rollout::start(&client, plan(&client, &site, web("fails"), ALL_AT_ONCE).await).await.unwrap();
     assert!(
-        within(rollout.until(|it| matches!(&it.event, Some(Event::Cluster(it)) if it.runs.len() == 2))).await.unwrap()
+        within(
+            rollout
+                .until(|response| matches!(&response.event, Some(Event::Cluster(cluster)) if cluster.runs.len() == 2))
+        )
+        .await
+        .unwrap()
     );
     site.rollout(&format!("abort --reason wrong --executor {}", executor.url())).await.ends(0, &["aborted: wrong"]);
     let end = rollout.rest().await.unwrap();
     assert_eq!(end.rollout.unwrap().state(), RolloutState::Aborted);
-    let states: Vec<_> = end.clusters.iter().map(|it| (it.state(), it.failed)).collect();
-    assert_eq!(states, [State::RolledBack, State::Untouched, State::Untouched].map(|it| (it, false)));
+    let states: Vec<_> = end.clusters.iter().map(|cluster| (cluster.state(), cluster.failed)).collect();
+    assert_eq!(states, [State::RolledBack, State::Untouched, State::Untouched].map(|state| (state, false)));
     assert_eq!((site.contents().await.concat(), site.writes(1), site.writes(2)), (String::new(), 0, 0));
 }
 
@@ -176,7 +188,12 @@ async fn rollout_from_a_backup_waits_for_a_person() {
     let parts = plan(&client, &site, config_map("one", "1"), &fleet(["soak: 10m", "", ""], "")).await;
     let mut rollout = Rollout::start(&client, parts).await.unwrap();
     assert!(
-        within(rollout.until(|it| matches!(&it.event, Some(Event::Cluster(it)) if it.soaked.is_some()))).await.unwrap()
+        within(
+            rollout
+                .until(|response| matches!(&response.event, Some(Event::Cluster(cluster)) if cluster.soaked.is_some()))
+        )
+        .await
+        .unwrap()
     );
     assert!(executor.stop().await.0.success());
     let now = prost_types::Timestamp::from(std::time::SystemTime::now());

@@ -66,9 +66,9 @@ async fn query_that_prometheus_refuses_stops_the_rollout_before_any_write() {
 async fn url_gets_its_token_and_an_outage_only_pauses() {
     let site = Site::new("credentials").await;
     let gateway = &site.proxies[2];
-    let answer = |canned: Canned| {
+    let respond_with = |canned: Canned| {
         gateway.clear();
-        gateway.add(Rule::get("/gateway/api/v1/query", Fault::Answer(canned)));
+        gateway.add(Rule::get("/gateway/api/v1/query", Fault::Respond(canned)));
     };
     site.user.write("token", "planted-token\n");
     site.user.write("ca.pem", gateway.authority());
@@ -76,7 +76,7 @@ async fn url_gets_its_token_and_an_outage_only_pauses() {
     let stages = checked(&format!("{{url: '{}/gateway/'}}", gateway.url()), "errors");
     let line = site.line(&config_map("one", "1"), &stages).replace("2m", "8s");
 
-    answer(Canned::status(503).json(&json!({"status": "error", "error": "planted-token is busy"})));
+    respond_with(Canned::status(503).json(&json!({"status": "error", "error": "planted-token is busy"})));
     let paused = site.user.run(&format!("{line} --context a --yes --prometheus-config servers.yaml")).await;
 
     paused.ends(4, &["paused", "could not be judged", "Prometheus says: [redacted] is busy"]);
@@ -89,7 +89,7 @@ async fn url_gets_its_token_and_an_outage_only_pauses() {
     // Executors of a56267d claim the tasks of the queues from 0 up, and would keep this one for ever.
     let store = rusqlite::Connection::open(site.user.folder.path().join("state/switchyard/runs.db")).unwrap();
     assert!(store.query_row("SELECT queue FROM rollout_tasks", [], |row| row.get::<_, i64>(0)).unwrap() < 0);
-    answer(scalar("0.25"));
+    respond_with(scalar("0.25"));
     going.end().await.ends(0, &["check errors (at most 0.5): 0.25"]);
 }
 
@@ -153,20 +153,20 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn checks_are_evaluated_again_before_a_later_stage_unless_nothing_changes() {
     let site = Site::new("checked-again").await;
-    let answer = |value: &str| {
+    let respond_with = |value: &str| {
         site.proxies[0].clear();
-        site.proxies[0].add(Rule::get("/proxy/api/v1/query", Fault::Answer(scalar(value))));
+        site.proxies[0].add(Rule::get("/proxy/api/v1/query", Fault::Respond(scalar(value))));
     };
     let settings = ["checks: [{name: errors, query: errors, max: 0.5}]", "approval: true", ""];
     let stages = fleet(settings, "onFailure: rollBackAll\nprometheus: {service: 'monitoring/prometheus:9090'}");
     site.deploy(&config_map("one", "1"), "--context a --context b --context c").await.ends(0, &[]);
 
-    answer("1");
+    respond_with("1");
     site.roll_out(&config_map("one", "1"), &stages).await.ends(0, &["every cluster has this version already"]);
 
-    answer("0");
+    respond_with("0");
     site.roll_out(&config_map("one", "2"), &stages).await.ends(6, &["1 passed a"]);
-    answer("1");
+    respond_with("1");
     site.rollout("approve --yes").await.ends(4, &["before the next stage, check errors is 1", "failed, rolled back"]);
     assert_eq!(site.contents().await, ["one=1"; 3]);
 }

@@ -15,11 +15,11 @@ const APPROVAL: &str = "approval: true";
 async fn version_that_crashes_after_ten_seconds_never_reaches_the_second_stage() {
     let site = Site::new("crashes").await;
     site.roll_out(&web("1"), &fleet(["soak: 1s", "", ""], "")).await.ends(0, &["succeeded"]);
-    site.proxies.iter().for_each(|it| it.forget());
+    site.proxies.iter().for_each(|proxy| proxy.forget());
     let ran = site.roll_out(&web("crashes"), &fleet(["soak: 30s", "", ""], "onFailure: rollBackAll")).await;
     ran.ends(4, &["failed, rolled back", "a: in the soak, a container of pod crashes/web-", "second not started"]);
     assert_eq!(site.contents().await, ["web=shop:1"; 3]);
-    assert_eq!([1, 2].map(|it| site.writes(it)), [0, 0]);
+    assert_eq!([1, 2].map(|cluster| site.writes(cluster)), [0, 0]);
 }
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn cluster_that_cannot_record_its_soak_passes_with_a_warning() {
     let line = site.line(&web("1"), &fleet(["soak: 1s", "", ""], ""));
     let mut going = site.user.start(&format!("{line} --yes --context a")).await;
     going.until("a soaking").await;
-    site.proxies[0].add(Rule::patch("/leases/", Fault::Answer(Canned::status(500))));
+    site.proxies[0].add(Rule::patch("/leases/", Fault::Respond(Canned::status(500))));
     gate.open();
     going.end().await.ends(0, &["on a, the cluster has not recorded that this version has passed"]);
     assert_eq!(site.unverified().await, ["1"]);
@@ -89,7 +89,7 @@ async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
     site.proxies[0].add(Rule::get(pods, Fault::Hold(gate.clone())).whole().after(1));
     let line = site.line(&(web("1") + &config_map("one", "1")), &fleet(["soak: 3s", "", ""], ""));
     let going = site.user.start(&format!("{line} --yes")).await;
-    site.proxies[0].wait_for(2, |it| it.path == pods).await.unwrap();
+    site.proxies[0].wait_for(2, |request| request.path == pods).await.unwrap();
     restart(2).await;
     gate.open();
     going.end().await.ends(0, &["on a, a container of pod owner/db has restarted", "PodSet"]);
@@ -142,19 +142,24 @@ async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
     assert_eq!(site.contents().await, [FIRST, "", FIRST]);
 
     let status = site.user.run("switchyard status back --context a -o json").await.ends(0, &[]).json().remove(0);
-    let record =
-        &status.as_object().unwrap().values().find_map(|it| it.get("deployment")).unwrap_or(&status["deployment"]);
+    let record = &status
+        .as_object()
+        .unwrap()
+        .values()
+        .find_map(|field| field.get("deployment"))
+        .unwrap_or(&status["deployment"]);
     let facts = ["/version", "/revision", "/lastGoodRevision", "/revisions/1/state"]
-        .map(|it| record.pointer(it).unwrap().to_string());
+        .map(|pointer| record.pointer(pointer).unwrap().to_string());
     assert_eq!(facts, ["\"v1\"", "1", "1", "\"DEPLOYMENT_STATE_ROLLED_BACK\""]);
     site.user.run("switchyard test --name back -n back --context a").await.ends(0, &["old-test"]);
     let pods = site.kubectl("a", "get pods -o name").await;
     assert!(pods.contains("old-undo") && !pods.contains("new-undo"), "{pods}");
 
     let page = std::fs::read_to_string(site.user.folder.path().join("a #1.html")).unwrap();
-    let links: Vec<_> = page.split("href=\"a%20%231-runs/").skip(1).map(|it| it.split('"').next().unwrap()).collect();
+    let links: Vec<_> =
+        page.split("href=\"a%20%231-runs/").skip(1).map(|rest| rest.split('"').next().unwrap()).collect();
     assert!(
-        links.len() == 8 && links.iter().all(|it| site.user.folder.path().join("a #1-runs").join(it).exists()),
+        links.len() == 8 && links.iter().all(|link| site.user.folder.path().join("a #1-runs").join(link).exists()),
         "{links:?}"
     );
     let shown = site.user.run("cat a\\ #1.html").await;
@@ -224,12 +229,14 @@ async fn object_that_was_there_among_many_new_ones_is_restored_and_not_deleted()
     for cluster in ["a", "b"] {
         site.kubectl(cluster, "create configmap map-7 --from-literal=mode=mine").await;
     }
-    site.proxies[1].add(Rule::get("/api/v1/namespaces/many/configmaps", Fault::Answer(Canned::status(403))).whole());
-    let manifests: String = (0..60).map(|it| config_map(&format!("map-{it}"), "new")).collect();
+    site.proxies[1].add(Rule::get("/api/v1/namespaces/many/configmaps", Fault::Respond(Canned::status(403))).whole());
+    let manifests: String = (0..60).map(|index| config_map(&format!("map-{index}"), "new")).collect();
     let line = site.line(&manifests, &fleet(["", "", APPROVAL], ""));
     site.user.run(&format!("{line} --yes --force-conflicts")).await.ends(6, &[]);
     assert_eq!(site.contents().await.concat().matches("=new").count(), 120);
-    let reads = [0, 1].map(|it| site.proxies[it].count(|it| !it.is_write() && it.path.contains("/configmaps/map-")));
+    let reads = [0, 1].map(|cluster| {
+        site.proxies[cluster].count(|request| !request.is_write() && request.path.contains("/configmaps/map-"))
+    });
     assert!(reads[0] < reads[1], "a list saves reads: {reads:?}");
     site.rollout("abort").await.ends(0, &[]);
     assert_eq!(site.contents().await, ["map-7=mine", "map-7=mine", ""]);
@@ -243,7 +250,7 @@ async fn unreachable_cluster_stops_nothing_within_the_budget() {
     site.roll_out(&config_map("one", "1"), &fleet([""; 3], ""))
         .await
         .ends(3, &["cluster b could not be judged", "nothing was changed"]);
-    assert_eq!([0, 2].map(|it| site.writes(it)), [0, 0]);
+    assert_eq!([0, 2].map(|cluster| site.writes(cluster)), [0, 0]);
     let alone = fleet(["", "maxFailures: 1", ""], "");
     site.roll_out(&config_map("one", "1"), &alone).await.ends(3, &["stage second needs one cluster that passes"]);
     let with_another = alone.replace("select: is=b,", "").replace("- {name: third", "#");
@@ -279,7 +286,7 @@ async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_g
 async fn paused_rollout_retries_and_skips_and_waits_for_a_cluster_that_cannot_go_back() {
     let site = Site::new("paused").await;
     let refuse =
-        |cluster: usize| site.proxies[cluster].add(Rule::patch("/configmaps/one", Fault::Answer(Canned::status(422))));
+        |cluster: usize| site.proxies[cluster].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(422))));
     site.roll_out(&config_map("one", "1"), &fleet([APPROVAL, "", ""], "")).await.ends(6, &[]);
     [1, 2].into_iter().for_each(refuse);
     site.rollout("approve --yes").await.ends(4, &["paused", "cluster b failed", "--retry"]);
@@ -371,7 +378,7 @@ async fn interrupt_pauses_and_a_killed_command_is_continued_by_the_next() {
     site.proxies[1].add(Rule::patch("/deployments/web", Fault::Hold(Gate::shut())).times(1));
     let short = "env SWITCHYARD_TEST_LEASE_HELD_FOR=6 SWITCHYARD_TEST_LEASE_RENEWAL=1";
     let going = site.user.start(&format!("{short} switchyard rollout resume killed")).await;
-    site.proxies[1].wait_for(1, |it| it.is_apply_of("/deployments/web")).await.unwrap();
+    site.proxies[1].wait_for(1, |request| request.is_apply_of("/deployments/web")).await.unwrap();
     drop(going);
     while !site.rollout("status").await.ends(0, &["running"]).out.contains("no executor works on it") {
         assert!(site.proxies[1].seen()[0].at.elapsed() < crate::world::LIMIT);

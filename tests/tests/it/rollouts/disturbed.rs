@@ -45,7 +45,7 @@ async fn disturb(name: &'static str, seed: u64) {
     for (turn, moment) in
         [Some(State::Deploying), Some(State::Soaking), None, Some(State::Deploying), Some(last)].into_iter().enumerate()
     {
-        let is_moment = |it: &v1::WatchRolloutResponse| match &it.event {
+        let is_moment = |response: &v1::WatchRolloutResponse| match &response.event {
             Some(Event::Cluster(cluster)) => Some(cluster.state()) == moment,
             Some(Event::Stage(stage)) => moment.is_none() && stage.state() == StageState::AwaitingApproval,
             _ => false,
@@ -53,9 +53,9 @@ async fn disturb(name: &'static str, seed: u64) {
         assert!(within(rollout.until(is_moment)).await.unwrap(), "seed {seed}: no {moment:?} in {:#?}", rollout.events);
         tokio::time::sleep(Duration::from_millis(dice.below(600) as u64)).await;
         // Which of them has the task is not known here.
-        (0..3).for_each(|it| executors.kill(it));
-        for it in 0..3 {
-            executors.restart(it).await.unwrap();
+        (0..3).for_each(|index| executors.kill(index));
+        for index in 0..3 {
+            executors.restart(index).await.unwrap();
         }
         if turn == restart {
             tokio::time::sleep(Duration::from_millis(dice.below(8_000) as u64)).await;
@@ -69,11 +69,13 @@ async fn disturb(name: &'static str, seed: u64) {
     }
 
     let end = within(rollout.rest()).await.unwrap();
-    let found =
-        (end.rollout.as_ref().unwrap().state(), Vec::from_iter(end.clusters.iter().map(|it| (it.state(), it.failed))));
+    let found = (
+        end.rollout.as_ref().unwrap().state(),
+        Vec::from_iter(end.clusters.iter().map(|cluster| (cluster.state(), cluster.failed))),
+    );
     let (wanted, contents) = match fails {
         true => (
-            (RolloutState::RolledBack, [false, false, true].map(|it| (State::RolledBack, it)).to_vec()),
+            (RolloutState::RolledBack, [false, false, true].map(|failed| (State::RolledBack, failed)).to_vec()),
             [FIRST, "", FIRST],
         ),
         false => ((RolloutState::Succeeded, vec![(State::Passed, false); 3]), [SECOND; 3]),
@@ -85,7 +87,7 @@ async fn disturb(name: &'static str, seed: u64) {
         .watch_rollout(v1::WatchRolloutRequest { rollout_id: rollout.id.clone(), after_sequence: 0 })
         .await;
     assert_eq!(all.unwrap().into_inner().try_collect::<Vec<_>>().await.unwrap(), rollout.events);
-    assert!(rollout.events.iter().map(|it| it.sequence).eq(1..=end.last_sequence));
+    assert!(rollout.events.iter().map(|response| response.sequence).eq(1..=end.last_sequence));
     let kept = "SELECT kind FROM rollout_parts UNION SELECT kind FROM run_parts WHERE kind IN ('checkpoints', 'secrets') ORDER BY 1";
     assert_eq!(postgres.sql(&url, kept).await.unwrap(), "log\nsetup");
 }
@@ -122,7 +124,7 @@ async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
 
 /// Returns the even seed that `SWITCHYARD_SEED` stands for.
 fn seed() -> u64 {
-    std::env::var("SWITCHYARD_SEED").map_or(0, |it| it.parse::<u64>().unwrap().wrapping_mul(2))
+    std::env::var("SWITCHYARD_SEED").map_or(0, |seed| seed.parse::<u64>().unwrap().wrapping_mul(2))
 }
 
 #[tokio::test]

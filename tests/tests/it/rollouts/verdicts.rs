@@ -63,9 +63,9 @@ async fn outage_is_waited_for_and_a_missing_right_only_pauses() {
     let site = Site::new("outage").await;
     site.deploy(&config_map("one", "0"), "--context a").await.ends(0, &[]);
     site.roll_out(&config_map("one", "1"), &fleet(["", APPROVAL, ""], ALL_BACK)).await.ends(6, &[]);
-    site.proxies[0].add(Rule::get("/leases/", Fault::Answer(Canned::status(403))));
+    site.proxies[0].add(Rule::get("/leases/", Fault::Respond(Canned::status(403))));
     site.proxies[1].close();
-    site.proxies[2].add(Rule::patch("/configmaps/one", Fault::Answer(Canned::status(403))));
+    site.proxies[2].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(403))));
     let mut going = site.user.start("switchyard rollout approve --yes outage").await;
     going.until("b waits").await;
     site.proxies[1].open();
@@ -105,7 +105,7 @@ async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
     asking.end().await.ends(3, &shown);
     assert_eq!(site.contents().await, ["one=2 two=2", "", ""]);
 
-    site.proxies[0].add(Rule::patch("/configmaps/one", Fault::Answer(Canned::status(403))));
+    site.proxies[0].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(403))));
     site.rollout("abort").await.ends(4, &["paused", "could not be fully rolled back"]).notes(&shown);
     site.proxies[0].clear();
     let kept = ["PersistentVolumeClaim claim-data/data is kept", "Namespace claim-data is kept", "1 rolled back a"];
@@ -123,13 +123,13 @@ async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_clai
     let site = Site::new("owners").await;
     let served =
         json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
-    let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+    let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": "databases.owners.test"}, "spec": {"group": "owners.test", "scope": "Namespaced",
         "names": {"kind": "Database", "plural": "databases"}, "versions": [served]}});
     let database =
         |name: &str| format!("---\n{{apiVersion: owners.test/v1, kind: Database, metadata: {{name: {name}}}}}\n");
     let stages = fleet(["", APPROVAL, ""], "");
-    let first = format!("---\n{definition}\n") + &database("full") + &database("empty");
+    let first = format!("---\n{crd}\n") + &database("full") + &database("empty");
     site.roll_out(&first, &stages).await.ends(6, &[]);
     let uid = site.kubectl("a", "get databases.owners.test full -o jsonpath={.metadata.uid}").await;
     let owner = json!({"apiVersion": "owners.test/v1", "kind": "Database", "name": "full", "uid": uid});
@@ -141,7 +141,7 @@ async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_clai
     assert_eq!(site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await, "full");
 
     site.roll_out(&first, &stages).await.ends(6, &[]);
-    site.proxies[0].add(Rule::get("/persistentvolumeclaims", Fault::Answer(Canned::status(403))));
+    site.proxies[0].add(Rule::get("/persistentvolumeclaims", Fault::Respond(Canned::status(403))));
     site.rollout("abort").await.ends(0, &["Database owners/empty is kept", "could not be checked"]);
     assert_eq!(site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await, "empty full");
 }
@@ -190,14 +190,14 @@ async fn failed_soak_and_its_rollback_mask_the_former_value_of_a_secret() {
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
     let served =
         json!({"name": "v1", "served": true, "storage": true, "subresources": {"status": {}}, "schema": schema});
-    let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+    let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": "logins.former.test"}, "spec": {"group": "former.test", "scope": "Namespaced",
         "names": {"kind": "Login", "plural": "logins"}, "versions": [served]}});
     let version = |password: &str| {
         let login = "{apiVersion: former.test/v1, kind: Login, metadata: {name: db}}";
         let secret =
             json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": {"key": password}});
-        format!("---\n{definition}\n---\n{login}\n---\n{secret}\n")
+        format!("---\n{crd}\n---\n{login}\n---\n{secret}\n")
     };
     let report = async |is_ready: &str| {
         let condition = json!({"type": "Ready", "status": is_ready, "message": "refused former-password"});

@@ -58,7 +58,7 @@ impl Site {
 }
 
 fn status(code: u16) -> Fault {
-    Fault::Answer(Canned::status(code).text("planted"))
+    Fault::Respond(Canned::status(code).text("planted"))
 }
 
 /// Returns the names of the fields of an event, and of its `data`.
@@ -74,7 +74,7 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
         &[("chat", "flags: --store x"), ("short", "textOnly: true, events: ['*.succeeded']")],
     );
     site.write_webhooks("other.yaml", &[("chat", "")]);
-    site.receive(Fault::Answer(Canned::status(308).header("location", "/planted/moved").text("planted")));
+    site.receive(Fault::Respond(Canned::status(308).header("location", "/planted/moved").text("planted")));
 
     let line = site.line(&config_map("one", "1"), TWO_STAGES);
     let waiting = site.user.run(&format!("{line} --yes --app-version 2.1 --webhooks own.yaml")).await;
@@ -150,7 +150,7 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
     eventually("an attempt", async || !site.requests_to("/chat").is_empty()).await;
     assert!(!killed.log().contains("planted"));
     killed.process().kill();
-    let unanswered = site.events_to("/chat").remove(0);
+    let pending = site.events_to("/chat").remove(0);
 
     site.proxies[2].clear();
     site.proxies[2].forget();
@@ -165,7 +165,7 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
     assert_eq!(site.types_to("/chat"), types.map(|name| format!("rollout.{name}")));
     assert!(site.requests_to("/elsewhere").is_empty());
     let events = site.events_to("/chat");
-    assert_eq!(events[1], unanswered);
+    assert_eq!(events[1], pending);
     assert!(events[2]["text"].as_str().unwrap().contains("the database is slow"), "{}", events[2]);
     assert_eq!(events[4]["data"]["sequence"], end.last_sequence);
     for (request, event) in site.requests_to("/chat").iter().zip(&events) {

@@ -33,7 +33,7 @@ async fn suite(store: Store, executors: usize) {
     let Some(mut stage) = Stage::set(store, executors, None).await else { return };
     // First, since it counts all runs.
     runs_are_listed_by_filters_and_in_pages(&stage).await;
-    every_executor_answers_for_a_run_that_has_ended(&stage, store).await;
+    every_executor_responds_for_a_run_that_has_ended(&stage, store).await;
     any_executor_watches_and_cancels_a_run_in_progress(&stage).await;
     one_request_id_starts_one_run(&stage).await;
     history_survives_a_restart_if_there_is_a_store(&mut stage, store).await;
@@ -118,7 +118,7 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
     within(execution.finish()).await.unwrap();
 }
 
-async fn every_executor_answers_for_a_run_that_has_ended(stage: &Stage, store: Store) {
+async fn every_executor_responds_for_a_run_that_has_ended(stage: &Stage, store: Store) {
     let app = App::new().await;
     let urls = stage.urls();
     let draft = app.chain(3, "1");

@@ -50,7 +50,7 @@ async fn restore_does_not_revive_an_undeploy_that_was_cancelled() {
 }
 
 #[tokio::test]
-async fn restored_at_ends_earlier_runs_in_doubt_and_spares_later_ones() {
+async fn restored_at_ends_earlier_runs_as_indeterminate_and_spares_later_ones() {
     let Some(mut stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
     let app = App::new().await;
     let gate = Gate::shut();
@@ -84,7 +84,7 @@ async fn last_three_good_plans_outlast_the_retention_until_the_undeploy() {
         ids.push(stage.run(&app.chain(1, version)).await.summary.run_id);
     }
     let stored = async || stage.sql("SELECT string_agg(id, ' ' ORDER BY number) FROM runs").await;
-    eventually("the others to expire", async || stored().await == [1, 2, 4].map(|it| &*ids[it]).join(" ")).await;
+    eventually("the others to expire", async || stored().await == [1, 2, 4].map(|index| &*ids[index]).join(" ")).await;
     stage.run(&app.chain(1, "4").undeploy()).await;
     eventually("all to expire", async || stored().await.is_empty()).await;
 }

@@ -109,8 +109,10 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
         assert_eq!((outcome.verdict(), failed), (Verdict::Succeeded, vec![]));
         assert_same(&without_digests(app.state().await), &wanted);
         // A repeated write finds its object unchanged. If it cannot tell that the run has created it, it has to say so.
-        let untrue: Vec<_> =
-            outcome.targets().filter(|it| it.change() != Change::Created && it.warnings.is_empty()).collect();
+        let untrue: Vec<_> = outcome
+            .targets()
+            .filter(|target| target.change() != Change::Created && target.warnings.is_empty())
+            .collect();
         assert!(untrue.is_empty(), "{untrue:#?}");
         assert_eq!(outcome.summary.left_overs, 2);
     }
@@ -281,7 +283,11 @@ async fn disturb(
         let before = writes(stage);
         stage.restore(&backup).await;
         let summary = stage.watch(&id).await.summary;
-        assert!(summary.warnings.iter().any(|it| it.contains("records that it ended")), "{:?}", summary.warnings);
+        assert!(
+            summary.warnings.iter().any(|warning| warning.contains("records that it ended")),
+            "{:?}",
+            summary.warnings
+        );
         assert_eq!(writes(stage), before, "a run that has ended is not revived");
     }
     let may_keep_owner = [Disturbance::Restart, Disturbance::Full, Disturbance::Silence, Disturbance::Restore];
@@ -320,13 +326,13 @@ impl Moment {
             // A request that is half sent cannot be taken back, so writes are counted only where none is.
             Disturbance::Pause | Disturbance::Outage | Disturbance::ReadOnly => {
                 let path = format!("/configmaps/{}", name(TIER * dice.below(COMPONENTS / TIER)));
-                Self { clusters: vec![0, 1], path, after: 0, gate: Gate::shut_for_answers() }
+                Self { clusters: vec![0, 1], path, after: 0, gate: Gate::shut_for_responses() }
             }
             _ => Self {
                 clusters: vec![dice.below(2)],
                 path: format!("/namespaces/{}/", app.namespace),
                 after: dice.below(applies),
-                gate: if dice.percent(50) { Gate::shut() } else { Gate::shut_for_answers() },
+                gate: if dice.percent(50) { Gate::shut() } else { Gate::shut_for_responses() },
             },
         }
     }

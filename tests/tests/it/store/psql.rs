@@ -150,12 +150,14 @@ async fn executor_connects_where_psql_does_and_never_less_safely() {
         let result = |text: &str| {
             [("t", Tls), ("f", Plain)]
                 .iter()
-                .find(|it| it.0 == text.trim())
+                .find(|entry| entry.0 == text.trim())
                 .unwrap_or_else(|| panic!("{row}: {text}"))
                 .1
         };
 
-        let executor = variables.iter().fold(fleet::executor(url, &key), |it, (name, value)| it.env(name, value));
+        let executor = variables
+            .iter()
+            .fold(fleet::executor(url, &key), |preparation, (name, value)| preparation.env(name, value));
         let (ours, log) = match executor.arg("--log=debug").start_serving().await {
             Ok(executor) => (result(&server.sql(&server.url("runs_0"), &sql).await.unwrap()), executor.stop().await.1),
             Err(error) => (Refused, format!("{error:#}")),
@@ -197,7 +199,8 @@ async fn write_files(files: &Folder, server: &Postgres) -> [(&'static str, Ident
         ("pgpass", PASSWORDS),
         ("pgpass-for-all", PASSWORDS),
     ];
-    for (name, text) in texts.into_iter().chain(certificates.iter().map(|(name, it)| (*name, it.certificate.as_str())))
+    for (name, text) in
+        texts.into_iter().chain(certificates.iter().map(|(name, identity)| (*name, identity.certificate.as_str())))
     {
         let mode = fs::Permissions::from_mode(if name.ends_with("for-all") { 0o644 } else { 0o600 });
         fs::set_permissions(files.write(name, text).unwrap(), mode).unwrap();

@@ -55,7 +55,8 @@ fn called(adapter: &Adapter) -> Vec<String> {
 
 /// Holds the response to the next DELETE of the ConfigMap `name` on east.
 fn hold_deletion(stage: &Stage, name: &str) {
-    stage.proxies[0].add(Rule::delete(&format!("/configmaps/{name}"), Fault::Hold(Gate::shut_for_answers())).times(1));
+    stage.proxies[0]
+        .add(Rule::delete(&format!("/configmaps/{name}"), Fault::Hold(Gate::shut_for_responses())).times(1));
 }
 
 #[tokio::test]
@@ -66,7 +67,7 @@ async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeate
     let adapter = Adapter::prepare().start().await.unwrap();
     let design = design(&app);
     let creation = format!("/api/v1/namespaces/{}/configmaps", app.namespace);
-    stage.proxies[0].add(Rule::any(&creation, Fault::Hold(Gate::shut_for_answers())).whole().after(1).times(1));
+    stage.proxies[0].add(Rule::any(&creation, Fault::Hold(Gate::shut_for_responses())).whole().after(1).times(1));
     let id = start(&stage, &design, &adapter, Operation::Deploy).await;
     eventually("the second object", async || app.values().await.len() == 2).await;
     stage.replace_owner(&id).await;
@@ -110,7 +111,7 @@ async fn adapter_call_that_left_no_trace_is_indeterminate() {
 async fn repeated_write_does_not_claim_that_nothing_changed() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
-    let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-1", &Gate::shut_for_answers()).await;
+    let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-1", &Gate::shut_for_responses()).await;
     eventually("the write", async || app.values().await.len() == 2).await;
     stage.replace_owner(&id).await;
     let outcome = stage.watch(&id).await;
@@ -119,7 +120,7 @@ async fn repeated_write_does_not_claim_that_nothing_changed() {
     assert!(target.change() == Change::Created || target.warnings[0].contains("may have changed it"), "{target:?}");
 
     let draft = app.chain(2, "2").options(|options| options.set_on_failure(OnFailure::RollBack));
-    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_answers()).await;
+    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_responses()).await;
     eventually("the write", async || app.values().await == ["2"; 2]).await;
     stage.replace_owner(&id).await;
     assert_eq!(change(&stage.watch(&id).await, "map-1"), Change::Configured, "the former state shows it");
@@ -153,8 +154,8 @@ async fn prune_reports_what_the_predecessor_has_deleted() {
     stage.replace_owner(&id).await;
 
     let outcome = stage.watch(&id).await;
-    let left_overs = outcome.events.iter().filter_map(|it| match &it.event {
-        Some(Event::LeftOver(it)) => Some((it.object.as_ref()?.name.as_str(), it.change())),
+    let left_overs = outcome.events.iter().filter_map(|response| match &response.event {
+        Some(Event::LeftOver(left_over)) => Some((left_over.object.as_ref()?.name.as_str(), left_over.change())),
         _ => None,
     });
     let mut left_overs: Vec<_> = left_overs.collect();
@@ -194,11 +195,11 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
     let group = format!("{}.example", app.namespace);
     let version = json!({"name": "v1", "served": true, "storage": true, "subresources": {"status": {}},
         "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}});
-    let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+    let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("widgets.{group}")},
         "spec": {"group": group, "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"}, "versions": [version]}});
     assert_eq!(
-        stage.run(&app.on(&["east"]).design(&group).apply("kind", &[], &definition)).await.verdict(),
+        stage.run(&app.on(&["east"]).design(&group).apply("kind", &[], &crd)).await.verdict(),
         Verdict::Succeeded
     );
     let plan = |edited: u32, left: u32| {
@@ -227,7 +228,7 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
 
     stage.proxies[0].forget();
     let (id, _execution) =
-        stage.start(&plan(2, 2).step_timeout(RUNS_OUT_MS).options(|it| it.require_ready = true)).await;
+        stage.start(&plan(2, 2).step_timeout(RUNS_OUT_MS).options(|options| options.require_ready = true)).await;
     stage.proxies[0].wait_for(1, Seen::is_watch).await.unwrap();
     assert!(stage.fleet.drain(0).await.unwrap().success());
     stage.fleet.restart(0).await.unwrap();

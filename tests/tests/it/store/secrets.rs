@@ -34,7 +34,8 @@ async fn plant(store: Store) {
     assert_eq!(stage.run(&version(PLANNED).dry_run()).await.verdict(), Verdict::Succeeded);
 
     let draft = version(PLANNED).apply("wrong", &["data", "text"], &app.wrong());
-    let mut parts = stage.parts(Start::default(), &draft.options(|it| it.set_on_failure(OnFailure::RollBack)));
+    let mut parts =
+        stage.parts(Start::default(), &draft.options(|options| options.set_on_failure(OnFailure::RollBack)));
     parts[1] = Part::Cluster(client::kubeconfig("east", stage.proxies[0].kubeconfig_with_token(TOKEN).to_string()));
     let gate = Gate::shut();
     let path = stage.hold("wrong", &gate);

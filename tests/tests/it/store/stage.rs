@@ -184,7 +184,7 @@ impl Stage {
 
     /// Returns how often the executors have logged a text.
     pub(super) fn logged(&self, text: &str) -> usize {
-        self.fleet.members().map(|it| it.log().matches(text).count()).sum()
+        self.fleet.members().map(|member| member.log().matches(text).count()).sum()
     }
 
     /// Kills the owner of a run, and starts another executor in its place.
@@ -328,7 +328,9 @@ pub(super) fn resumed(outcome: &Outcome) -> Vec<u32> {
 
 /// Checks that a run, however many owners it had, has one start, one result for each step and target, and one summary.
 pub(super) fn check(outcome: &Outcome) {
-    let count = |is: fn(&Event) -> bool| outcome.events.iter().flat_map(|it| &it.event).filter(|it| is(it)).count();
+    let count = |is: fn(&Event) -> bool| {
+        outcome.events.iter().flat_map(|response| &response.event).filter(|event| is(event)).count()
+    };
     assert_eq!(count(|event| matches!(event, Event::RunStarted(_))), 1);
     assert_eq!(count(|event| matches!(event, Event::Summary(summary) if summary.complete)), 1);
     assert!(resumed(outcome).is_sorted_by(|a, b| a < b), "{:?}", resumed(outcome));

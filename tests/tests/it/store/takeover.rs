@@ -79,7 +79,7 @@ async fn run_that_stops_without_its_caller_is_ended_with_a_true_summary() {
     let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
     let app = App::new().await;
     let draft = app.chain(4, "1").options(|options| options.set_on_disconnect(OnDisconnect::Stop));
-    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_answers()).await;
+    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_responses()).await;
     stored(&stage, &id, "map-0").await;
     eventually("the write in flight", async || app.values().await.len() == 2).await;
     stage.replace_owner(&id).await;
@@ -123,7 +123,9 @@ async fn successor_rolls_back_the_cluster_that_it_reaches() {
     let app = App::new().await;
     let version = |value| {
         let first = app.on(&["east", "west"]).apply("a", &[], &app.config_map("a", value));
-        first.apply("b", &["a"], &app.config_map("b", "1")).options(|it| it.set_on_failure(OnFailure::RollBack))
+        first
+            .apply("b", &["a"], &app.config_map("b", "1"))
+            .options(|options| options.set_on_failure(OnFailure::RollBack))
     };
     stage.run(&version("1")).await;
     let draft = version("2").apply("last", &["b"], &app.config_map("last", "2"));
@@ -137,7 +139,7 @@ async fn successor_rolls_back_the_cluster_that_it_reaches() {
     stage.replace_owner(&id).await;
 
     let summary = stage.watch(&id).await.summary;
-    let states: Vec<_> = summary.clusters.iter().map(|it| it.state()).collect();
+    let states: Vec<_> = summary.clusters.iter().map(|cluster| cluster.state()).collect();
     assert_eq!(states, [DeploymentState::RolledBack, DeploymentState::Unknown], "{summary:#?}");
     assert_eq!(app.values().await, ["1", "1", "2", "1"]);
     assert_eq!(stage.get(&id).await.run.unwrap().state(), DeploymentState::Unknown);
@@ -153,7 +155,7 @@ async fn run_that_rolls_back_on_cancel_is_rolled_back_when_its_owner_is_lost() {
         options.set_on_failure(OnFailure::RollBack);
         options.roll_back_on_cancel = true;
     });
-    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_answers()).await;
+    let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_responses()).await;
     eventually("the write in flight", async || app.values().await.len() == 2).await;
     stage.replace_owner(&id).await;
 
@@ -169,7 +171,7 @@ async fn undeploy_is_continued_and_reports_what_either_owner_has_removed() {
     let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
     let app = App::new().await;
     stage.run(&app.chain(3, "1")).await;
-    stage.proxies[0].add(Rule::delete("/map-1", Fault::Hold(Gate::shut_for_answers())).times(1));
+    stage.proxies[0].add(Rule::delete("/map-1", Fault::Hold(Gate::shut_for_responses())).times(1));
     let (id, _execution) = stage.start(&app.chain(3, "1").undeploy()).await;
     stored(&stage, &id, "map-0").await;
     eventually("the deletion in flight", async || app.values().await.len() == 1).await;
@@ -226,12 +228,12 @@ async fn run_goes_on_across_a_restart_of_the_database() {
 async fn draining_executor_hands_its_run_over() {
     let Some(mut stage) = Stage::set(Store::Postgres, 2, None).await else { return };
     let app = App::new().await;
-    let mut gate = Gate::shut_for_answers();
+    let mut gate = Gate::shut_for_responses();
     let (id, execution) = stage.start_until(&app.chain(6, "1"), "map-0", &gate).await;
     let watcher = tokio::spawn(Watcher::new(&stage.fleet.url(), &id).unwrap().finish());
     let caller = tokio::spawn(execution.finish());
     for number in 1..=4 {
-        let next = Gate::shut_for_answers();
+        let next = Gate::shut_for_responses();
         let path = stage.hold(&format!("map-{number}"), &next);
         let owner = stage.fleet.owner(&id).await.unwrap();
         // The run cannot end here, since its write is held.
@@ -297,8 +299,11 @@ async fn step_keeps_its_deadline_across_a_handover() {
     let app = App::new().await;
     let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": [{"port": 80}]});
     let service = app.object("gate", json!({"apiVersion": "v1", "kind": "Service", "spec": spec}));
-    let draft =
-        app.on(&["east"]).apply("gate", &[], &service).step_timeout(35_000).options(|it| it.require_ready = true);
+    let draft = app
+        .on(&["east"])
+        .apply("gate", &[], &service)
+        .step_timeout(35_000)
+        .options(|options| options.require_ready = true);
     let (id, mut execution) = stage.start(&draft).await;
     let is_wait = |event: &Option<Event>| matches!(event, Some(Event::StepProgress(_)));
     while !is_wait(&within(execution.next()).await.unwrap().unwrap().event) {}
@@ -307,8 +312,8 @@ async fn step_keeps_its_deadline_across_a_handover() {
     stage.fleet.restart(0).await.unwrap();
 
     let outcome = stage.watch(&id).await;
-    let later = outcome.events.iter().skip_while(|it| !matches!(it.event, Some(Event::RunResumed(_))));
-    assert!((1..=3).contains(&later.filter(|it| is_wait(&it.event)).count()), "{:#?}", outcome.events);
+    let later = outcome.events.iter().skip_while(|response| !matches!(response.event, Some(Event::RunResumed(_))));
+    assert!((1..=3).contains(&later.filter(|response| is_wait(&response.event)).count()), "{:#?}", outcome.events);
     assert_ne!(outcome.verdict(), Verdict::Succeeded);
 }
 
@@ -367,7 +372,7 @@ async fn without_leases_the_store_shows_that_another_run_came_in_between() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn without_the_right_to_leases_the_store_shows_that_another_run_came_in_between() {
     let stage = Stage::set(Store::Sqlite, 2, None).await.unwrap();
-    stage.proxies[0].add(Rule::any("/leases", Fault::Answer(Canned::status(403))));
+    stage.proxies[0].add(Rule::any("/leases", Fault::Respond(Canned::status(403))));
     is_overtaken(stage).await;
 }
 
@@ -420,12 +425,16 @@ async fn successor_holds_the_run_to_what_its_caller_has_observed() {
     let app = App::new().await;
     let draft = app.chain(3, "1");
     let preview = stage.run(&draft.clone().dry_run()).await;
-    let observed = preview.targets().map(|it| {
-        Part::Expect(Expectation { step_id: it.step_id.clone(), cluster: "east".into(), observed: it.observed.clone() })
+    let observed = preview.targets().map(|target| {
+        Part::Expect(Expectation {
+            step_id: target.step_id.clone(),
+            cluster: "east".into(),
+            observed: target.observed.clone(),
+        })
     });
     let mut parts = stage.parts(Start::default(), &draft);
     parts.splice(3..3, observed);
-    stage.hold("map-1", &Gate::shut_for_answers());
+    stage.hold("map-1", &Gate::shut_for_responses());
     let (id, _execution) = begin(&stage.fleet.url(), parts).await;
     eventually("the write in flight", async || app.values().await.len() == 2).await;
     stage.fleet.kill(0);

@@ -39,7 +39,7 @@ impl Scene {
         let access = vec![client::kubeconfig("east", self.east.kubeconfig().to_string())];
         let outcome = self.pair.client().await.traced(parent.clone()).run(request, access).await.unwrap();
         let complete = |trace: &Trace| {
-            ["run", "switchyard.v1.ExecutorService/Execute"].iter().all(|it| trace.named(it).count() == 1)
+            ["run", "switchyard.v1.ExecutorService/Execute"].iter().all(|name| trace.named(name).count() == 1)
         };
         (outcome, self.pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap())
     }
@@ -74,11 +74,11 @@ fn faults() -> BTreeMap<String, Fault> {
     let mut faults = BTreeMap::new();
     for line in read("executor/src/policy/responses/classify/refusals.jsonl").lines() {
         let refusal: Value = serde_json::from_str(line).unwrap();
-        let answer = Canned::status(refusal["code"].as_u64().unwrap() as u16).json(&refusal["status"]);
-        faults.entry(refusal["expected"].as_str().unwrap().to_owned()).or_insert(Fault::Answer(answer));
+        let response = Canned::status(refusal["code"].as_u64().unwrap() as u16).json(&refusal["status"]);
+        faults.entry(refusal["expected"].as_str().unwrap().to_owned()).or_insert(Fault::Respond(response));
     }
-    faults.insert("TIMEOUT".into(), Fault::Answer(Canned::status(504)));
-    faults.insert("THROTTLED".into(), Fault::Answer(Canned::status(429)));
+    faults.insert("TIMEOUT".into(), Fault::Respond(Canned::status(504)));
+    faults.insert("THROTTLED".into(), Fault::Respond(Canned::status(429)));
     faults.insert("ANSWER_LOST".into(), Fault::Lose(Loss::HalfBody));
     faults
 }
@@ -102,7 +102,7 @@ async fn failed_write_is_found_with_component_cluster_and_cause() {
         let on_cluster = format!("broken on east: {}", failure.reason);
         assert_eq!(trace.named(&on_cluster).count(), 1, "{}", trace.tree());
         let is_on_east = |span: &&Span| span.attribute("k8s.cluster.name") == Some("east");
-        assert!(red(&trace).iter().all(|it| it.name == "run" || is_on_east(it)), "{:#?}", red(&trace));
+        assert!(red(&trace).iter().all(|span| span.name == "run" || is_on_east(span)), "{:#?}", red(&trace));
         let withheld = trace.named("step after").next().unwrap();
         let broken = trace.named("step broken").next().unwrap();
         assert!(withheld.links.iter().any(|link| link.span_id == broken.id), "{wanted}: {withheld:?}");
@@ -120,7 +120,7 @@ async fn failed_write_is_found_with_component_cluster_and_cause() {
 #[tokio::test]
 async fn run_that_succeeds_has_no_red_span_whatever_it_has_retried_or_not_found() {
     let scene = Scene::new("green").await;
-    scene.east.add(Rule::patch("/configmaps/again", Fault::Answer(Canned::status(503))).times(1));
+    scene.east.add(Rule::patch("/configmaps/again", Fault::Respond(Canned::status(503))).times(1));
     let versions = Design::new();
     let absent = format!("{}-new", scene.namespace);
     let first =
@@ -167,11 +167,11 @@ async fn object_that_is_not_ready_is_red_and_its_rollback_is_not() {
 
     scene.east.add(Rule::delete(
         "/configmaps/config",
-        Fault::Answer(Canned::refusal(403, "Forbidden", "no deleting", Value::Null)),
+        Fault::Respond(Canned::refusal(403, "Forbidden", "no deleting", Value::Null)),
     ));
     let (_, trace) = scene.run(scene.request(&design, &["east"], options)).await;
     let rollback = trace.named("roll back config on east").next().unwrap();
-    assert!(rollback.error.as_ref().is_some_and(|it| it.contains("no deleting")), "{rollback:?}");
+    assert!(rollback.error.as_ref().is_some_and(|error| error.contains("no deleting")), "{rollback:?}");
 }
 
 #[tokio::test]
@@ -185,14 +185,14 @@ async fn left_over_that_cannot_be_deleted_is_red() {
     scene.run(scene.request(&first, &["east"], options.clone())).await;
     scene.east.add(Rule::delete(
         "/configmaps/goes",
-        Fault::Answer(Canned::refusal(403, "Forbidden", "no deleting", Value::Null)),
+        Fault::Respond(Canned::refusal(403, "Forbidden", "no deleting", Value::Null)),
     ));
 
     let (_, trace) = scene.run(scene.request(&second, &["east"], options)).await;
 
     for name in ["prune goes (ConfigMap) on east", "run"] {
         let span = trace.named(name).next().unwrap_or_else(|| panic!("no {name}:\n{}", trace.tree()));
-        assert!(span.error.as_ref().is_some_and(|it| it.contains("no deleting")), "{span:?}");
+        assert!(span.error.as_ref().is_some_and(|error| error.contains("no deleting")), "{span:?}");
     }
     assert!(trace.named("step stays").all(|span| span.error.is_none()));
 }

@@ -2,28 +2,31 @@ use super::*;
 use crate::{
     actions::{
         ObjectId,
-        adapter::look::{Seen, There},
+        adapter::look::{ObjectPresence, There},
     },
     plan::target::ClusterIx,
-    policy::diff::changes::{FieldDiff, Shown},
+    policy::diff::changes::{DisplayValue, FieldDiff},
 };
 
-fn looks(seen: Vec<Seen>) -> Vec<Look> {
+fn looks(seen: Vec<ObjectPresence>) -> Vec<StateAfterCall> {
     let name = |ix: usize| ["east", "west"][ix].to_owned();
-    seen.into_iter().enumerate().map(|(ix, seen)| Look { at: ClusterIx::from(ix), cluster: name(ix), seen }).collect()
+    seen.into_iter()
+        .enumerate()
+        .map(|(ix, seen)| StateAfterCall { at: ClusterIx::from(ix), cluster: name(ix), seen })
+        .collect()
 }
 
-fn there(foreign: Option<Reason>, change: Change, differs: Vec<FieldDiff>) -> Seen {
+fn there(foreign: Option<Reason>, change: Change, differs: Vec<FieldDiff>) -> ObjectPresence {
     let foreign = foreign.map(|reason| (reason, "one of others".to_owned()));
-    Seen::There(Box::new(There { foreign, change, differs, lingers: None, object: ObjectId::default() }))
+    ObjectPresence::There(Box::new(There { foreign, change, differs, lingers: None, object: ObjectId::default() }))
 }
 
-fn ours(change: Change) -> Seen {
+fn ours(change: Change) -> ObjectPresence {
     there(None, change, Vec::new())
 }
 
-fn other_than_declared() -> Seen {
-    let shown = |text: &str| Shown { text: text.into(), is_cut: false };
+fn other_than_declared() -> ObjectPresence {
+    let shown = |text: &str| DisplayValue { text: text.into(), is_cut: false };
     let field = |path: &str, before: &str, after: &str| FieldDiff {
         path: path.into(),
         before: shown(before),
@@ -33,16 +36,16 @@ fn other_than_declared() -> Seen {
     there(None, Change::Unchanged, vec![field("spec.a", "1", "2"), field("spec.b", "", "3")])
 }
 
-fn unknown() -> Seen {
-    Seen::Unknown("no such kind".into())
+fn unknown() -> ObjectPresence {
+    ObjectPresence::Unknown("no such kind".into())
 }
 
-fn on_write(answer: Result<Unmasked, Error>, seen: Vec<Seen>) -> Result<v1::Change, Verdict> {
-    written("mesh:1", &answer, &looks(seen)).result
+fn on_write(response: Result<Unmasked, Error>, seen: Vec<ObjectPresence>) -> Result<v1::Change, Verdict> {
+    written("mesh:1", &response, &looks(seen)).result
 }
 
-fn on_removal(answer: Result<Unmasked, Error>, seen: Vec<Seen>) -> Result<v1::Change, Verdict> {
-    removed("mesh:1", &answer, &looks(seen)).result
+fn on_removal(response: Result<Unmasked, Error>, seen: Vec<ObjectPresence>) -> Result<v1::Change, Verdict> {
+    removed("mesh:1", &response, &looks(seen)).result
 }
 
 fn failed() -> Result<Unmasked, Error> {
@@ -58,13 +61,14 @@ fn ok() -> Result<Unmasked, Error> {
 }
 
 #[test]
-fn ok_counts_only_with_the_object_there_and_marked() {
+fn ok_counts_only_with_the_object_there_and_labelled() {
     let new = || ours(Change::Created);
     assert_eq!(on_write(ok(), vec![new(), new()]), Ok(v1::Change::Created));
     assert_eq!(on_write(ok(), vec![new(), ours(Change::Unchanged)]), Ok(v1::Change::Configured));
     assert_eq!(on_write(ok(), vec![ours(Change::Unchanged)]), Ok(v1::Change::Unchanged));
     let nobodys = || there(Some(Reason::NotOurs), Change::Created, Vec::new());
-    for seen in [Seen::Absent, nobodys(), there(Some(Reason::OwnedByDesign), Change::Configured, Vec::new())] {
+    for seen in [ObjectPresence::Absent, nobodys(), there(Some(Reason::OwnedByDesign), Change::Configured, Vec::new())]
+    {
         assert!(matches!(on_write(ok(), vec![new(), seen]), Err(Verdict::Unknown(_))));
     }
 }
@@ -85,13 +89,13 @@ fn ok_counts_only_with_the_object_as_it_was_declared() {
 fn ok_that_nobody_can_check_is_acknowledged() {
     assert_eq!(on_write(ok(), vec![unknown(), unknown()]), Ok(v1::Change::Acknowledged));
     assert_eq!(on_removal(ok(), vec![unknown()]), Ok(v1::Change::Acknowledged));
-    assert!(matches!(on_write(ok(), vec![unknown(), Seen::Absent]), Err(Verdict::Unknown(_))));
+    assert!(matches!(on_write(ok(), vec![unknown(), ObjectPresence::Absent]), Err(Verdict::Unknown(_))));
     assert!(matches!(on_write(ok(), vec![unknown(), other_than_declared()]), Err(Verdict::Unknown(_))));
 }
 
 #[test]
 fn failed_write_stays_a_failure_and_says_what_each_cluster_holds() {
-    let Err(Verdict::Refused(failure)) = on_write(failed(), vec![ours(Change::Created), Seen::Absent]) else {
+    let Err(Verdict::Refused(failure)) = on_write(failed(), vec![ours(Change::Created), ObjectPresence::Absent]) else {
         panic!("refused")
     };
     let text = "cluster east has the object; cluster west does not have the object";
@@ -102,18 +106,18 @@ fn failed_write_stays_a_failure_and_says_what_each_cluster_holds() {
 fn lost_call_is_decided_by_the_look_alone() {
     assert_eq!(on_write(lost(), vec![ours(Change::Configured)]), Ok(v1::Change::Configured));
     let nobodys = there(Some(Reason::NotOurs), Change::Created, Vec::new());
-    for seen in [ours(Change::Unchanged), nobodys, Seen::Absent, unknown()] {
+    for seen in [ours(Change::Unchanged), nobodys, ObjectPresence::Absent, unknown()] {
         assert!(matches!(on_write(lost(), vec![seen]), Err(Verdict::Unknown(_))));
     }
-    assert_eq!(on_removal(lost(), vec![Seen::Absent]), Ok(v1::Change::Removed));
+    assert_eq!(on_removal(lost(), vec![ObjectPresence::Absent]), Ok(v1::Change::Removed));
     assert!(matches!(on_removal(lost(), vec![ours(Change::Unchanged)]), Err(Verdict::Unknown(_))));
 }
 
 #[test]
 fn removal_that_left_something_failed_whatever_was_said() {
-    assert_eq!(on_removal(ok(), vec![Seen::Absent, Seen::Absent]), Ok(v1::Change::Removed));
-    for answer in [ok(), failed()] {
-        let left = on_removal(answer, vec![Seen::Absent, ours(Change::Unchanged)]);
+    assert_eq!(on_removal(ok(), vec![ObjectPresence::Absent, ObjectPresence::Absent]), Ok(v1::Change::Removed));
+    for response in [ok(), failed()] {
+        let left = on_removal(response, vec![ObjectPresence::Absent, ours(Change::Unchanged)]);
         assert!(matches!(left, Err(Verdict::Refused(_))));
     }
     assert!(matches!(on_removal(failed(), vec![unknown()]), Err(Verdict::Refused(_))));
@@ -121,7 +125,7 @@ fn removal_that_left_something_failed_whatever_was_said() {
 
 #[test]
 fn failed_removal_of_what_is_proven_gone_is_removed_with_the_adapters_words() {
-    let judged = removed("mesh:1", &failed(), &looks(vec![Seen::Absent, Seen::Absent]));
+    let judged = removed("mesh:1", &failed(), &looks(vec![ObjectPresence::Absent, ObjectPresence::Absent]));
     assert_eq!(judged.result, Ok(v1::Change::Removed));
     assert!(judged.warnings[0].contains("no reason"), "{:?}", judged.warnings);
 }

@@ -7,15 +7,15 @@ use switchyard_service::received::Received;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use super::{Answers, why_closed};
+use super::{ResponseSender, why_closed};
 use crate::{
     api::grpc::refuse,
-    engine::{Engine, feed::Feed, intake, permits::CancelPermit, runs::Follower},
+    engine::{Engine, feed::Feed, intake, permits::CancelPermit, runs::RunFollower},
     telemetry::attributes,
 };
 
 /// Time after which a client that does not read loses its stream.
-const PATIENCE_WITH_READER: Duration = Duration::from_secs(600);
+const READER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Time that writes in flight at the caller's deadline may take before the stream ends without their results (case 113). The run
 /// continues to its end, and WatchRun can read it.
@@ -23,9 +23,9 @@ const AFTER_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Streams the run's events to their end, and listens for a cancel from the client.
 pub(super) async fn follow(
-    caller: Follower,
+    caller: RunFollower,
     (requests, waiting): (Streaming<ExecuteRequest>, Option<Received>),
-    answers: &Answers,
+    responses: &ResponseSender,
     deadline: Option<Instant>,
     engine: &Arc<Engine>,
 ) -> Result<(), Status> {
@@ -34,12 +34,12 @@ pub(super) async fn follow(
     let feed = engine.follow(&caller);
     let mut late = false;
     let mut due = deadline;
-    let mut outgoing = std::pin::pin!(hand_on(feed, answers));
+    let mut outgoing = std::pin::pin!(hand_on(feed, responses));
     let mut incoming = std::pin::pin!(listen(engine, CancelPermit::of(&caller), requests, waiting));
     loop {
         tokio::select! {
             end = &mut outgoing => {
-                caller.leave();
+                caller.detach();
                 return match end {
                     Some(Ok(())) if late => Err(refuse::late("the run was stopped")),
                     Some(end) => end,
@@ -51,22 +51,22 @@ pub(super) async fn follow(
             }
             // Only the stream ends with an error; the run is not affected (cases 116, 269).
             breach = &mut incoming => {
-                caller.leave();
+                caller.detach();
                 return Err(breach);
             }
-            () = answers.closed() => {
+            () = responses.closed() => {
                 let run_continues = caller.run_continues();
                 tracing::info!({ attributes::RUN_ID } = run_id, run_continues, "{}", why_closed(&engine.shutdown));
                 return Ok(());
             }
             () = at(due) => {
                 if caller.run_continues() {
-                    caller.leave();
+                    caller.detach();
                     let text = format!("run {} continues; use WatchRun to read it", run_id);
                     return Err(refuse::late(&text));
                 }
                 if late {
-                    caller.leave();
+                    caller.detach();
                     let text = format!("run {} was stopped and waits for writes in flight; use WatchRun to read it", run_id);
                     return Err(refuse::late(&text));
                 }
@@ -89,14 +89,14 @@ async fn at(deadline: Option<Instant>) {
 
 /// Sends the events of `feed`, and returns how the stream ends; `None` if the client has stopped reading. If the client disconnects,
 /// this never returns; the caller must watch for that.
-pub(crate) async fn hand_on(mut feed: Feed, answers: &Answers) -> Option<Result<(), Status>> {
+pub(crate) async fn hand_on(mut feed: Feed, responses: &ResponseSender) -> Option<Result<(), Status>> {
     loop {
         let events = match feed.next().await {
             Ok(events) => events,
             Err(end) => return Some(refuse::ended(&feed.run_id, end)),
         };
         // The client has disconnected, which the caller notices.
-        if tokio::time::timeout(PATIENCE_WITH_READER, answers.send(Ok(events))).await.ok()?.is_err() {
+        if tokio::time::timeout(READER_TIMEOUT, responses.send(Ok(events))).await.ok()?.is_err() {
             return std::future::pending().await;
         }
     }

@@ -21,7 +21,7 @@ use std::{
 use rustix::process::{Resource, Rlimit, Signal, getppid, prlimit, set_parent_process_death_signal};
 use tokio::process::{Child, ChildStdin};
 
-use super::Limits;
+use super::ProcessLimits;
 use crate::clients::helm::pid;
 
 /// First argument of a process that is to become helm. The executor's process id, helm's path and helm's arguments
@@ -56,7 +56,7 @@ pub(super) fn become_helm() -> Option<ExitCode> {
 }
 
 /// Returns the command that starts helm, with the arguments that come before helm's own.
-pub(in crate::clients::helm) fn command(program: &Path, _: Limits) -> tokio::process::Command {
+pub(in crate::clients::helm) fn command(program: &Path, _: ProcessLimits) -> tokio::process::Command {
     let has_guard = HAS_GUARD.load(Ordering::Relaxed);
     let mut command = tokio::process::Command::new(if has_guard { Path::new(THIS_PROGRAM) } else { program });
     if has_guard {
@@ -69,7 +69,7 @@ pub(in crate::clients::helm) fn command(program: &Path, _: Limits) -> tokio::pro
 /// Sets the limits of the process. Nothing has to be kept while it runs.
 pub(in crate::clients::helm) fn started(
     child: &mut Child,
-    Limits { memory, file }: Limits,
+    ProcessLimits { memory, file }: ProcessLimits,
 ) -> io::Result<Option<ChildStdin>> {
     for (resource, most) in [(Resource::Data, memory), (Resource::Fsize, file)] {
         prlimit(pid(child), resource, Rlimit { current: Some(most), maximum: Some(most) })?;

@@ -11,7 +11,7 @@ use std::{
 
 use tokio::process::{Child, ChildStdin, Command};
 
-use super::Limits;
+use super::ProcessLimits;
 
 /// Takes the memory in KiB, the size of files in blocks, and the command. macOS may refuse or ignore the limit on memory.
 /// SIGTERM lets helm mark the release as failed.
@@ -33,7 +33,7 @@ pub(super) fn become_helm() -> Option<ExitCode> {
 }
 
 /// Returns the command that starts helm, with the arguments that come before helm's own.
-pub(in crate::clients::helm) fn command(program: &Path, Limits { memory, file }: Limits) -> Command {
+pub(in crate::clients::helm) fn command(program: &Path, ProcessLimits { memory, file }: ProcessLimits) -> Command {
     let mut command = Command::new("/bin/sh");
     command
         .args(["-c", SCRIPT, "helm"])
@@ -44,7 +44,7 @@ pub(in crate::clients::helm) fn command(program: &Path, Limits { memory, file }:
 }
 
 /// Returns the executor's end of the pipe, which waiting for the child would close otherwise.
-pub(in crate::clients::helm) fn started(child: &mut Child, _: Limits) -> io::Result<Option<ChildStdin>> {
+pub(in crate::clients::helm) fn started(child: &mut Child, _: ProcessLimits) -> io::Result<Option<ChildStdin>> {
     Ok(child.stdin.take())
 }
 
@@ -54,7 +54,7 @@ mod tests {
 
     use super::*;
 
-    const LIMITS: Limits = Limits { memory: 256 << 20, file: 1 << 20 };
+    const LIMITS: ProcessLimits = ProcessLimits { memory: 256 << 20, file: 1 << 20 };
 
     /// Starts a shell script in place of helm.
     fn start(script: &str, argument: &str) -> (Child, Option<ChildStdin>) {

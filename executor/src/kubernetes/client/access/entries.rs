@@ -53,12 +53,15 @@ pub(super) fn minify(all: &Kubeconfig, context: Option<&str>) -> Result<(Kubecon
 
 /// Returns a warning for each name that matters and that several entries have. kubectl refuses such a file.
 pub(super) fn duplicates(all: &Kubeconfig, matters: impl Fn(&str, &str) -> bool) -> Vec<String> {
-    let contexts = all.contexts.iter().map(|it| ("context", &it.name));
-    let clusters = all.clusters.iter().map(|it| ("cluster", &it.name));
-    let users = all.auth_infos.iter().map(|it| ("user", &it.name));
+    let contexts = all.contexts.iter().map(|context| ("context", &context.name));
+    let clusters = all.clusters.iter().map(|cluster| ("cluster", &cluster.name));
+    let users = all.auth_infos.iter().map(|user| ("user", &user.name));
     let mut seen = BTreeSet::new();
-    let twice: BTreeSet<_> =
-        contexts.chain(clusters).chain(users).filter(|it| matters(it.0, it.1) && !seen.insert(*it)).collect();
+    let twice: BTreeSet<_> = contexts
+        .chain(clusters)
+        .chain(users)
+        .filter(|entry| matters(entry.0, entry.1) && !seen.insert(*entry))
+        .collect();
     let warning = |(what, name): (&str, &String)| {
         let name = switchyard_service::status::capped(name, 256);
         format!("the kubeconfig has more than one {what} `{name}`, and the first is used; remove or rename the others")

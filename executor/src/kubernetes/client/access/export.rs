@@ -3,16 +3,16 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use kube::config::Kubeconfig;
 
-use super::{ClusterConfig, Error, Reader};
+use super::{ClusterConfig, Error, KubeconfigRecipient};
 
 impl ClusterConfig {
     /// Returns a kubeconfig with only this cluster and its current credential. It is empty for an adapter if the credential
     /// acts as a caller, because an adapter could use it without doing so.
-    pub(crate) async fn kubeconfig(&self, reader: Reader) -> Result<String, Error> {
-        if reader == Reader::Adapter && self.caller.is_some() {
+    pub(crate) async fn kubeconfig(&self, reader: KubeconfigRecipient) -> Result<String, Error> {
+        if reader == KubeconfigRecipient::Adapter && self.caller.is_some() {
             return Ok(String::new());
         }
-        let whom = if reader == Reader::Adapter { "an adapter" } else { "helm" };
+        let whom = if reader == KubeconfigRecipient::Adapter { "an adapter" } else { "helm" };
         let not_portable = |why: &str| Error::Unusable(format!("it cannot be handed to {whom}, because {why}"));
         let read = |path: String| {
             std::fs::read(path)
@@ -26,7 +26,7 @@ impl ClusterConfig {
         for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
             or(&mut cluster.certificate_authority_data, inline(&mut cluster.certificate_authority)?);
             // helm does not inherit HTTPS_PROXY for a cluster. An adapter has its own network.
-            if reader == Reader::Helm {
+            if reader == KubeconfigRecipient::Helm {
                 cluster.proxy_url = self.proxy.as_ref().map(|proxy| proxy.url());
             }
         }
@@ -35,10 +35,10 @@ impl ClusterConfig {
                 return Err(not_portable("its credentials come from an auth provider; use an exec plugin"));
             }
             if let Some(plugin) = &self.plugin {
-                plugin.lasting_answer().await?.fill(user);
+                plugin.lasting_credential().await?.fill(user);
             }
             // helm reads the file itself, and so notices a new token.
-            if let Some(path) = user.token_file.take_if(|_| reader == Reader::Adapter)
+            if let Some(path) = user.token_file.take_if(|_| reader == KubeconfigRecipient::Adapter)
                 && user.token.is_none()
             {
                 user.token = Some(String::from_utf8_lossy(&read(path)?).trim().to_owned().into());

@@ -11,13 +11,13 @@ use switchyard_service::{cluster::kubeconfig, file};
 
 use super::{Error, entries::duplicates};
 
-pub(super) struct Own {
+pub(super) struct ExecutorKubeconfig {
     path: PathBuf,
     /// Digest of the files when they were last read, and the last usable content.
     last: Mutex<([u8; 32], Arc<Kubeconfig>)>,
 }
 
-impl Own {
+impl ExecutorKubeconfig {
     pub(super) fn read(path: &Path) -> Result<Self, Error> {
         let last = Mutex::new((digest(path), Arc::new(read_own(path)?)));
         Ok(Self { path: path.to_owned(), last })
@@ -36,7 +36,9 @@ impl Own {
         if std::mem::replace(&mut last.0, now) == now {
             return;
         }
-        let targets = |it: &Kubeconfig| serde_json::to_value((&it.current_context, &it.contexts, &it.clusters)).ok();
+        let targets = |kubeconfig: &Kubeconfig| {
+            serde_json::to_value((&kubeconfig.current_context, &kubeconfig.contexts, &kubeconfig.clusters)).ok()
+        };
         match read_own(&self.path) {
             // A file that is rewritten in place is empty for a moment.
             Ok(new) if new.contexts.is_empty() => {

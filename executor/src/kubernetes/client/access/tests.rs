@@ -18,7 +18,7 @@ fn kubeconfig(user: &str, cluster: &str) -> String {
 
 async fn refusal(text: &str) -> String {
     let access = Access::default();
-    let source = Source::Kubeconfig(text.to_owned());
+    let source = AccessSource::Kubeconfig(text.to_owned());
     let text = access.cluster_config("east", &source).await.map(|_| ()).unwrap_err().to_string();
     assert!(!text.contains("canary-7f1"), "{text}");
     text
@@ -26,7 +26,7 @@ async fn refusal(text: &str) -> String {
 
 #[tokio::test]
 async fn plain_data_is_accepted() {
-    let source = Source::Kubeconfig(kubeconfig("", ""));
+    let source = AccessSource::Kubeconfig(kubeconfig("", ""));
     let config = Access::default().cluster_config("east", &source).await.unwrap().config;
     assert_eq!(config.cluster_url.to_string(), "https://127.0.0.1:1/");
     assert!(!config.default_retry);
@@ -60,7 +60,8 @@ async fn broken_kubeconfig_never_falls_back() {
 
 #[tokio::test]
 async fn name_without_access_is_refused_and_says_what_there_is() {
-    let error = Access::default().cluster_config("east", &Source::Name).await.map(|_| ()).unwrap_err().to_string();
+    let error =
+        Access::default().cluster_config("east", &AccessSource::Name).await.map(|_| ()).unwrap_err().to_string();
     assert!(error.contains("no access to `east` was sent"), "{error}");
 }
 
@@ -110,14 +111,14 @@ fn own(text: &str) -> (Access, tempfile::NamedTempFile) {
     (Access::new(Some(file.path()), false, Reach::All).unwrap(), file)
 }
 
-async fn handed(access: &Access, source: Source, reader: Reader) -> String {
+async fn handed(access: &Access, source: AccessSource, reader: KubeconfigRecipient) -> String {
     access.cluster_config("c", &source).await.unwrap().kubeconfig(reader).await.unwrap()
 }
 
 #[tokio::test]
 async fn adapter_gets_the_selected_cluster_and_nothing_else() {
     let text = kubeconfig("", "").replace("name: other, user: {}", "name: other, user: {token: canary-other}");
-    let handed = handed(&Access::default(), Source::Kubeconfig(text), Reader::Adapter).await;
+    let handed = handed(&Access::default(), AccessSource::Kubeconfig(text), KubeconfigRecipient::Adapter).await;
     assert!(handed.contains("https://127.0.0.1:1") && handed.contains("canary-7f1"));
     assert!(!handed.contains("canary-other"));
     assert!(parse(&handed).is_ok());
@@ -127,8 +128,8 @@ async fn adapter_gets_the_selected_cluster_and_nothing_else() {
 async fn helm_and_adapters_get_the_issued_credential_and_no_program() {
     let exec = r#"exec: {command: echo, args: ['{apiVersion: v, kind: ExecCredential, status: {token: issued}}']}"#;
     let (access, _file) = own(&kubeconfig("", "").replace("token: canary-7f1", exec));
-    for reader in [Reader::Helm, Reader::Adapter] {
-        let handed = handed(&access, Source::Name, reader).await;
+    for reader in [KubeconfigRecipient::Helm, KubeconfigRecipient::Adapter] {
+        let handed = handed(&access, AccessSource::Name, reader).await;
         assert!(handed.contains(r#""token":"issued""#) && parse(&handed).is_ok(), "{handed}");
     }
 }
@@ -139,21 +140,21 @@ async fn helm_gets_a_token_file_and_an_adapter_its_content() {
     std::fs::write(token.path(), "of-the-file\n").unwrap();
     let path = token.path().to_str().unwrap();
     let (access, _file) = own(&kubeconfig("", "").replace("token: canary-7f1", &format!("tokenFile: '{path}'")));
-    assert!(handed(&access, Source::Name, Reader::Helm).await.contains(path));
-    let handed = handed(&access, Source::Name, Reader::Adapter).await;
+    assert!(handed(&access, AccessSource::Name, KubeconfigRecipient::Helm).await.contains(path));
+    let handed = handed(&access, AccessSource::Name, KubeconfigRecipient::Adapter).await;
     assert!(handed.contains(r#""token":"of-the-file""#) && parse(&handed).is_ok(), "{handed}");
 }
 
 #[tokio::test]
 async fn changed_file_is_read_again_unless_it_is_broken_or_moves_the_cluster_of_a_command() {
     let (service, file) = own(&kubeconfig("", ""));
-    let command = Access::of_user(Some(file.path()), plugin::User::Local).unwrap();
+    let command = Access::of_user(Some(file.path()), plugin::PluginUser::Local).unwrap();
     let second = kubeconfig("", "").replace("canary-7f1", "second");
     let moved = second.replace("second", "third").replace("127.0.0.1:1", "127.0.0.1:2");
     for (text, of_service) in [(&*second, "second"), ("", "second"), ("a: [", "second"), (&*moved, "third")] {
         std::fs::write(file.path(), text).unwrap();
-        assert!(handed(&service, Source::Name, Reader::Helm).await.contains(of_service), "{text}");
-        assert!(handed(&command, Source::Name, Reader::Helm).await.contains("second"), "{text}");
+        assert!(handed(&service, AccessSource::Name, KubeconfigRecipient::Helm).await.contains(of_service), "{text}");
+        assert!(handed(&command, AccessSource::Name, KubeconfigRecipient::Helm).await.contains("second"), "{text}");
     }
 }
 
@@ -161,14 +162,15 @@ async fn changed_file_is_read_again_unless_it_is_broken_or_moves_the_cluster_of_
 async fn own_credentials_act_as_the_caller_and_never_reach_an_adapter() {
     let (access, _file) = own(&kubeconfig("", ""));
     let caller = Identity::new("a\", \"as\": \"b".into(), Vec::new());
-    let mut cluster_config = access.cluster_config("c", &Source::Name).await.unwrap();
+    let mut cluster_config = access.cluster_config("c", &AccessSource::Name).await.unwrap();
     assert!(matches!(cluster_config.act_as(None), Err(Error::Impersonation(impersonate::Error::NoCaller))));
     cluster_config.act_as(Some(&caller)).unwrap();
-    let of_helm: Value = serde_json::from_str(&cluster_config.kubeconfig(Reader::Helm).await.unwrap()).unwrap();
+    let of_helm: Value =
+        serde_json::from_str(&cluster_config.kubeconfig(KubeconfigRecipient::Helm).await.unwrap()).unwrap();
     assert_eq!(of_helm["users"][0]["user"]["as"], caller.name.as_str());
-    assert_eq!(cluster_config.kubeconfig(Reader::Adapter).await.unwrap(), "");
+    assert_eq!(cluster_config.kubeconfig(KubeconfigRecipient::Adapter).await.unwrap(), "");
 
-    let mut cluster_config = access.cluster_config("c", &Source::Kubeconfig(kubeconfig("", ""))).await.unwrap();
+    let mut cluster_config = access.cluster_config("c", &AccessSource::Kubeconfig(kubeconfig("", ""))).await.unwrap();
     cluster_config.act_as(Some(&caller)).unwrap();
     assert_eq!(cluster_config.caller, None);
 }
@@ -177,9 +179,9 @@ async fn own_credentials_act_as_the_caller_and_never_reach_an_adapter() {
 async fn callers_and_credentials_have_their_own_discovery() {
     let (access, _file) = own(&kubeconfig("", ""));
     let [a, b] = ["a", "b"].map(|name| Identity::new(name.into(), Vec::new()));
-    let of_request = |token| Source::Kubeconfig(kubeconfig("", "").replace("canary-7f1", token));
+    let of_request = |token| AccessSource::Kubeconfig(kubeconfig("", "").replace("canary-7f1", token));
     let mut askers = BTreeSet::new();
-    for source in [Source::Name, of_request("one"), of_request("two")] {
+    for source in [AccessSource::Name, of_request("one"), of_request("two")] {
         let cluster_config = access.cluster_config("c", &source).await.unwrap();
         askers.extend(
             [None, Some(&a), Some(&a), Some(&b)].map(|caller| Access::asker("c", &source, &cluster_config, caller)),
@@ -190,13 +192,13 @@ async fn callers_and_credentials_have_their_own_discovery() {
 
 #[tokio::test]
 async fn empty_file_is_called_empty() {
-    let error = own("").0.cluster_config("c", &Source::Name).await.map(|_| ()).unwrap_err().to_string();
+    let error = own("").0.cluster_config("c", &AccessSource::Name).await.map(|_| ()).unwrap_err().to_string();
     assert!(error.contains("a kubeconfig that is empty or has no contexts"), "{error}");
 }
 
 #[tokio::test]
 async fn request_kubeconfigs_can_be_denied() {
     let access = Access { deny_request_kubeconfigs: true, ..Access::default() };
-    let source = Source::Kubeconfig(kubeconfig("", ""));
+    let source = AccessSource::Kubeconfig(kubeconfig("", ""));
     assert!(matches!(access.cluster_config("east", &source).await, Err(Error::Denied)));
 }

@@ -11,11 +11,11 @@ use super::{Resource, get, plain};
 use crate::{
     kubernetes::client::Connection,
     wire::discovery::{
-        CoreVersions, Form, GroupList, GroupMetadata, Groups, NAMESPACED, NamedGroup, STALE, Served, Version,
+        CoreVersions, DiscoveryVersion, Form, GroupList, GroupMetadata, Groups, NAMESPACED, NamedGroup, STALE, Served,
     },
 };
 
-pub(crate) use crate::wire::discovery::Group;
+pub(crate) use crate::wire::discovery::ApiGroupDiscovery;
 
 /// `Accept` header with both versions of aggregated discovery, and plain discovery, which every API server supports.
 const ACCEPT: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
@@ -27,15 +27,15 @@ pub(crate) const CORE: &str = "/api";
 pub(crate) const NAMED: &str = "/apis";
 
 /// One version of a group.
-pub(crate) struct GroupVersion {
+pub(crate) struct AggregatedGroupVersion {
     pub(crate) api_version: String,
     /// Whether the list of kinds may be outdated, because the group's own server does not answer.
     pub(crate) is_stale: bool,
-    pub(crate) kinds: Vec<Kind>,
+    pub(crate) kinds: Vec<DiscoveredKind>,
 }
 
 /// A kind that is served.
-pub(crate) struct Kind {
+pub(crate) struct DiscoveredKind {
     pub(crate) kind: String,
     pub(crate) resource: Resource,
     pub(crate) can_be_listed: bool,
@@ -43,31 +43,31 @@ pub(crate) struct Kind {
 }
 
 /// Response in one of the supported formats.
-enum Answer {
+enum DiscoveryResponse {
     /// Aggregated discovery.
-    Everything(Vec<Group>),
+    Everything(Vec<ApiGroupDiscovery>),
     /// Plain discovery: the groups and their versions. The kinds need further requests.
     Names(Vec<NamedGroup>),
 }
 
-impl Group {
+impl ApiGroupDiscovery {
     /// Returns the name, which is empty for the core group.
     pub(crate) fn name(&self) -> &str {
         &self.metadata.name
     }
 
     /// Returns the versions, the preferred one first.
-    pub(crate) fn versions(self) -> impl Iterator<Item = GroupVersion> {
+    pub(crate) fn versions(self) -> impl Iterator<Item = AggregatedGroupVersion> {
         let Self { metadata: GroupMetadata { name }, versions } = self;
-        versions.into_iter().map(move |Version { version, freshness, resources }| GroupVersion {
+        versions.into_iter().map(move |DiscoveryVersion { version, freshness, resources }| AggregatedGroupVersion {
             api_version: if name.is_empty() { version } else { format!("{name}/{version}") },
             is_stale: freshness == STALE,
-            kinds: resources.into_iter().map(Kind::from).collect(),
+            kinds: resources.into_iter().map(DiscoveredKind::from).collect(),
         })
     }
 }
 
-impl From<Served> for Kind {
+impl From<Served> for DiscoveredKind {
     fn from(Served { resource: plural, response_kind, scope, verbs, subresources }: Served) -> Self {
         let has_status = subresources.iter().any(|part| part.subresource == "status");
         let can = |wanted: &str| verbs.iter().any(|verb| verb == wanted);
@@ -81,36 +81,40 @@ impl From<Served> for Kind {
 }
 
 /// Reads all groups at `path`, which is [`CORE`] or [`NAMED`]. A version whose kinds cannot be read is marked as stale.
-pub(crate) async fn read(cluster: &Connection, path: &'static str, deadline: Instant) -> Result<Vec<Group>, String> {
+pub(crate) async fn read(
+    cluster: &Connection,
+    path: &'static str,
+    deadline: Instant,
+) -> Result<Vec<ApiGroupDiscovery>, String> {
     match ask(cluster, path, deadline).await? {
-        Answer::Everything(groups) => Ok(groups),
-        Answer::Names(names) => Ok(plain::fill(cluster, names, deadline).await),
+        DiscoveryResponse::Everything(groups) => Ok(groups),
+        DiscoveryResponse::Names(names) => Ok(plain::fill(cluster, names, deadline).await),
     }
 }
 
 /// Returns all groups but the core group if the API server supports aggregated discovery, and else an empty list.
-pub(super) async fn at_once(cluster: &Connection, deadline: Instant) -> Vec<Group> {
+pub(super) async fn at_once(cluster: &Connection, deadline: Instant) -> Vec<ApiGroupDiscovery> {
     match ask(cluster, NAMED, deadline).await {
-        Ok(Answer::Everything(groups)) => groups,
-        Ok(Answer::Names(_)) | Err(_) => Vec::new(),
+        Ok(DiscoveryResponse::Everything(groups)) => groups,
+        Ok(DiscoveryResponse::Names(_)) | Err(_) => Vec::new(),
     }
 }
 
-async fn ask(cluster: &Connection, path: &'static str, deadline: Instant) -> Result<Answer, String> {
+async fn ask(cluster: &Connection, path: &'static str, deadline: Instant) -> Result<DiscoveryResponse, String> {
     let reply = get(cluster, path, Some(ACCEPT), "", deadline).await?;
     if reply.status != StatusCode::OK {
         return Err(format!("discovery failed with {}", reply.status));
     }
-    answer(&reply.body).map_err(|why| format!("the discovery document at {path} cannot be read: {why}"))
+    parse_response(&reply.body).map_err(|why| format!("the discovery document at {path} cannot be read: {why}"))
 }
 
 /// Parses a response by its `kind`. Any other kind is an error: it must not be taken for an empty list of groups.
-fn answer(body: &[u8]) -> Result<Answer, String> {
+fn parse_response(body: &[u8]) -> Result<DiscoveryResponse, String> {
     let Form { kind } = parse(body)?;
     match kind.as_str() {
-        "APIGroupDiscoveryList" => parse(body).map(|Groups { items }| Answer::Everything(items)),
-        "APIVersions" => parse(body).map(|core: CoreVersions| Answer::Names(vec![plain::core(core)])),
-        "APIGroupList" => parse(body).map(|list: GroupList| Answer::Names(list.groups)),
+        "APIGroupDiscoveryList" => parse(body).map(|Groups { items }| DiscoveryResponse::Everything(items)),
+        "APIVersions" => parse(body).map(|core: CoreVersions| DiscoveryResponse::Names(vec![plain::core(core)])),
+        "APIGroupList" => parse(body).map(|list: GroupList| DiscoveryResponse::Names(list.groups)),
         _ => Err("it is not a list of API groups".to_owned()),
     }
 }
@@ -139,11 +143,14 @@ mod tests {
                     {"version": "v2alpha1", "freshness": "Stale"},
                 ]}],
             });
-            let Ok(Answer::Everything(groups)) = answer(body.to_string().as_bytes()) else { panic!("{body}") };
+            let Ok(DiscoveryResponse::Everything(groups)) = parse_response(body.to_string().as_bytes()) else {
+                panic!("{body}")
+            };
             let group = groups.into_iter().next().expect("there is one");
             assert_eq!(group.name(), "apps");
             let versions: Vec<_> = group.versions().collect();
-            let seen: Vec<_> = versions.iter().map(|it| (it.api_version.as_str(), it.is_stale)).collect();
+            let seen: Vec<_> =
+                versions.iter().map(|version| (version.api_version.as_str(), version.is_stale)).collect();
             assert_eq!(seen, [("apps/v1", false), ("apps/v2alpha1", true)]);
             let deployment = &versions[0].kinds[0];
             assert!(deployment.can_be_listed && deployment.resource.namespaced && deployment.resource.has_status);
@@ -151,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_of_somebody_else_is_not_taken_for_no_groups() {
+    fn response_of_somebody_else_is_not_taken_for_no_groups() {
         for body in [
             "<html>",
             "{}",
@@ -160,15 +167,15 @@ mod tests {
             r#"{"kind":"APIVersions"}"#,
             r#"{"kind":"APIGroupDiscoveryList"}"#,
         ] {
-            assert!(answer(body.as_bytes()).is_err(), "{body}");
+            assert!(parse_response(body.as_bytes()).is_err(), "{body}");
         }
     }
 
     #[test]
-    fn plain_answers_name_the_groups() {
+    fn plain_responses_name_the_groups() {
         let groups = br#"{"kind":"APIGroupList","groups":[{"name":"apps","versions":[{"groupVersion":"apps/v1","version":"v1"}]}]}"#;
-        assert!(matches!(answer(groups), Ok(Answer::Names(names)) if names[0].name == "apps"));
+        assert!(matches!(parse_response(groups), Ok(DiscoveryResponse::Names(names)) if names[0].name == "apps"));
         let core = br#"{"kind":"APIVersions","versions":["v1"]}"#;
-        assert!(matches!(answer(core), Ok(Answer::Names(names)) if names[0].name.is_empty()));
+        assert!(matches!(parse_response(core), Ok(DiscoveryResponse::Names(names)) if names[0].name.is_empty()));
     }
 }

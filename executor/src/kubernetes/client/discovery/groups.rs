@@ -42,7 +42,7 @@ fn read(group: &str, body: &[u8]) -> Option<Vec<String>> {
         return Some(core.versions);
     }
     let all: GroupList = serde_json::from_slice(body).ok().filter(|all: &GroupList| all.kind == "APIGroupList")?;
-    let group = all.groups.into_iter().find(|it| it.name == group);
+    let group = all.groups.into_iter().find(|listed| listed.name == group);
     let versions = group.into_iter().flat_map(|group| group.versions);
     Some(versions.map(|version| version.group_version).collect())
 }

@@ -8,8 +8,8 @@ use super::{get, root};
 use crate::{
     kubernetes::client::Connection,
     wire::discovery::{
-        CoreVersions, Group, GroupMetadata, GroupVersion, NAMESPACED, NamedGroup, ResourceEntry, ResourceList,
-        ResponseKind, STALE, Served, Subresource, Version,
+        ApiGroupDiscovery, CoreVersions, DiscoveryVersion, GroupMetadata, GroupVersion, NAMESPACED, NamedGroup,
+        ResourceEntry, ResourceList, ResponseKind, STALE, Served, Subresource,
     },
 };
 
@@ -23,22 +23,26 @@ pub(super) fn core(CoreVersions { versions, .. }: CoreVersions) -> NamedGroup {
 }
 
 /// Reads the kinds of each version of the groups and returns them in the form of aggregated discovery.
-pub(super) async fn fill(cluster: &Connection, groups: Vec<NamedGroup>, deadline: Instant) -> Vec<Group> {
+pub(super) async fn fill(cluster: &Connection, groups: Vec<NamedGroup>, deadline: Instant) -> Vec<ApiGroupDiscovery> {
     let filled = groups.into_iter().map(|group| fill_one(cluster, group, deadline));
     stream::iter(filled).buffered(AT_ONCE).collect().await
 }
 
-async fn fill_one(cluster: &Connection, NamedGroup { name, versions }: NamedGroup, deadline: Instant) -> Group {
+async fn fill_one(
+    cluster: &Connection,
+    NamedGroup { name, versions }: NamedGroup,
+    deadline: Instant,
+) -> ApiGroupDiscovery {
     let filled = versions.into_iter().map(|known| async move {
         let version = known.version().to_owned();
         match kinds(cluster, &known.group_version, deadline).await {
-            Ok(Some(resources)) => Version { version, freshness: String::new(), resources },
+            Ok(Some(resources)) => DiscoveryVersion { version, freshness: String::new(), resources },
             // The version is just being added or removed, or its own server does not answer.
-            Ok(None) | Err(_) => Version { version, freshness: STALE.to_owned(), resources: Vec::new() },
+            Ok(None) | Err(_) => DiscoveryVersion { version, freshness: STALE.to_owned(), resources: Vec::new() },
         }
     });
     let versions = join_all(filled).await;
-    Group { metadata: GroupMetadata { name }, versions }
+    ApiGroupDiscovery { metadata: GroupMetadata { name }, versions }
 }
 
 /// Returns the kinds of one group version; `None` after a 404.
@@ -81,11 +85,17 @@ mod tests {
             {"name":"deployments/status","kind":"Deployment","namespaced":true},
             {"name":"nodes","kind":"Node","namespaced":false,"verbs":["list"]}]}"#;
         let ResourceList { resources, .. } = serde_json::from_str(list).unwrap();
-        let kinds: Vec<_> = served(resources).into_iter().map(aggregated::Kind::from).collect();
+        let kinds: Vec<_> = served(resources).into_iter().map(aggregated::DiscoveredKind::from).collect();
         let seen: Vec<_> = kinds
             .iter()
-            .map(|it| {
-                (it.kind.as_str(), it.resource.namespaced, it.resource.has_status, it.can_be_listed, it.can_be_deleted)
+            .map(|kind| {
+                (
+                    kind.kind.as_str(),
+                    kind.resource.namespaced,
+                    kind.resource.has_status,
+                    kind.can_be_listed,
+                    kind.can_be_deleted,
+                )
             })
             .collect();
         assert_eq!(seen, [("Deployment", true, true, true, true), ("Node", false, false, true, false)]);

@@ -13,7 +13,7 @@ use crate::{
         objects::{Cluster, object},
     },
     policy::responses::classify::{self, Subject, Verdict},
-    wire::{List, Status},
+    wire::{ApiStatus, List},
 };
 
 /// Checks with a dry run that the object could be created if it did not exist. The API server validates and admits a new object
@@ -29,10 +29,12 @@ pub(crate) async fn validate_as_new(cluster: &Cluster, what: &Patch<'_>, deadlin
             .map_err(|error| classify::no_path(&error))?;
     let target = object::target("POST", subject, what.resource, what.attempt);
     let reply = cluster.send(request, &target, deadline).await.map_err(|why| classify::unread(subject, &why))?;
-    let is_taken = reply.status == StatusCode::CONFLICT && Status::read(&reply.body).reason.is("AlreadyExists");
+    let is_taken = reply.status == StatusCode::CONFLICT && ApiStatus::read(&reply.body).reason.is("AlreadyExists");
     match is_taken || reply.status == StatusCode::CREATED {
         true => Ok(()),
-        false => Err(classify::answered(subject, &reply.answer(), &cluster.secrets_around(&what.manifest))),
+        false => {
+            Err(classify::classify_response(subject, &reply.error_response(), &cluster.secrets_around(&what.manifest)))
+        }
     }
 }
 
@@ -47,8 +49,8 @@ pub(crate) async fn autoscalers(cluster: &Cluster, of: &Subject<'_>, deadline: I
     match reply.status {
         StatusCode::OK => serde_json::from_slice::<List<Value>>(&reply.body)
             .map(|list| list.items)
-            .map_err(|_| classify::unexpected_answer(of, "the autoscalers of its namespace are not a list")),
+            .map_err(|_| classify::unexpected_response(of, "the autoscalers of its namespace are not a list")),
         StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => Ok(Vec::new()),
-        _ => Err(classify::answered(of, &reply.answer(), &cluster.secrets_around(b""))),
+        _ => Err(classify::classify_response(of, &reply.error_response(), &cluster.secrets_around(b""))),
     }
 }

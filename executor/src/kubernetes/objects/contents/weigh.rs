@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use super::{DefaultObjects, Foreign, Own};
+use super::{ContentDeletionRules, DefaultObjects, Foreign};
 use crate::{
-    kubernetes::objects::listing::{Items, Kind},
+    kubernetes::objects::listing::{Kind, ListResult},
     plan::kind::group,
     policy::{
-        deletion::{Content, Live},
+        deletion::{ContentClass, Live},
         proof::DESIGN_LABEL,
     },
     wire::{Metadata, OwnerReference},
@@ -18,29 +18,29 @@ const CHAIN: usize = 32;
 
 /// A listed object.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Item {
+pub(super) struct ContainedObject {
     /// Name in messages; empty if the object is not reported.
     pub(super) label: String,
     pub(super) namespace: String,
     uid: String,
     /// Resource and name, if other objects can belong to this one by name.
     named: Option<(&'static str, String)>,
-    pub(super) standing: Standing,
+    pub(super) ownership: ContentOwnership,
 }
 
-impl Item {
-    /// Returns the objects that this one belongs to, if its standing is [`Standing::Held`].
+impl ContainedObject {
+    /// Returns the objects that this one belongs to, if its standing is [`ContentOwnership::Held`].
     pub(super) fn holders(&self) -> &[Holder] {
-        match &self.standing {
-            Standing::Held(holders) => holders,
-            Standing::NoLoss | Standing::Foreign | Standing::Other(_) => &[],
+        match &self.ownership {
+            ContentOwnership::Held(holders) => holders,
+            ContentOwnership::NoLoss | ContentOwnership::Foreign | ContentOwnership::Other(_) => &[],
         }
     }
 }
 
 /// Relation of an object to the caller.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum ContentOwnership {
     /// The object belongs to the caller, or the cluster creates it by itself.
     NoLoss,
     /// The object belongs to somebody else.
@@ -48,7 +48,7 @@ pub(super) enum Standing {
     /// The object belongs to other objects and is deleted with them.
     Held(Vec<Holder>),
     /// The object is not foreign, but is reported.
-    Other(Content),
+    Other(ContentClass),
 }
 
 /// An object that another one belongs to.
@@ -61,27 +61,34 @@ pub(super) enum Holder {
 }
 
 /// Reports whether any of the objects certainly belongs to somebody else.
-pub(super) fn some_is_foreign(items: &[Item]) -> bool {
-    items.iter().any(|item| item.standing == Standing::Foreign)
+pub(super) fn some_is_foreign(items: &[ContainedObject]) -> bool {
+    items.iter().any(|item| item.ownership == ContentOwnership::Foreign)
 }
 
 /// Judges one object of a namespace.
-pub(super) fn in_namespace(kind: &Kind, metadata: Metadata, own: &Own<'_>, default_objects: &DefaultObjects) -> Item {
+pub(super) fn in_namespace(
+    kind: &Kind,
+    metadata: Metadata,
+    own: &ContentDeletionRules<'_>,
+    default_objects: &DefaultObjects,
+) -> ContainedObject {
     let plural = kind.resource.plural.as_str();
     let group = kind.group();
     // Events only describe other objects, and expire.
     let no_loss = (plural == "events" && matches!(group, "" | "events.k8s.io"))
         || default_objects.includes(plural, group, &metadata.name)
         || is_for_leader_election(plural, group, &metadata);
-    let if_foreign = || if no_loss { Standing::NoLoss } else { standing(holders(plural, group, &metadata), &metadata) };
-    let standing = judged(kind, &metadata, own).unwrap_or_else(if_foreign);
+    let if_foreign = || {
+        if no_loss { ContentOwnership::NoLoss } else { ownership_from(holders(plural, group, &metadata), &metadata) }
+    };
+    let ownership = judged(kind, &metadata, own).unwrap_or_else(if_foreign);
     let named = match (group, plural) {
         ("", "services") => Some("services"),
         ("", "serviceaccounts") => Some("serviceaccounts"),
         _ => None,
     };
     let named = named.map(|resource| (resource, metadata.name.clone()));
-    item(kind, metadata, named, standing)
+    item(kind, metadata, named, ownership)
 }
 
 /// Reports whether a controller has made the object in order to elect its leader. That holds no data, and is made again by any
@@ -101,37 +108,46 @@ fn is_for_leader_election(plural: &str, group: &str, metadata: &Metadata) -> boo
 }
 
 /// Judges one object of a definition's kind.
-pub(super) fn of_kind(kind: &Kind, metadata: Metadata, own: &Own<'_>) -> Item {
-    let standing = judged(kind, &metadata, own).unwrap_or_else(|| standing(owners(&metadata), &metadata));
-    item(kind, metadata, None, standing)
+pub(super) fn of_kind(kind: &Kind, metadata: Metadata, own: &ContentDeletionRules<'_>) -> ContainedObject {
+    let ownership = judged(kind, &metadata, own).unwrap_or_else(|| ownership_from(owners(&metadata), &metadata));
+    item(kind, metadata, None, ownership)
 }
 
 /// Returns the standing of an object that is not foreign.
-fn judged(Kind { api_version, kind, resource }: &Kind, metadata: &Metadata, own: &Own<'_>) -> Option<Standing> {
+fn judged(
+    Kind { api_version, kind, resource }: &Kind,
+    metadata: &Metadata,
+    own: &ContentDeletionRules<'_>,
+) -> Option<ContentOwnership> {
     match (own.judge)(Live { api_version, kind, plural: &resource.plural, metadata }) {
-        Content::Foreign => None,
-        Content::NoLoss => Some(Standing::NoLoss),
-        content => Some(Standing::Other(content)),
+        ContentClass::Foreign => None,
+        ContentClass::NoLoss => Some(ContentOwnership::NoLoss),
+        content => Some(ContentOwnership::Other(content)),
     }
 }
 
-fn standing(holders: Vec<Holder>, metadata: &Metadata) -> Standing {
+fn ownership_from(holders: Vec<Holder>, metadata: &Metadata) -> ContentOwnership {
     match holders.is_empty() {
-        true => Standing::Foreign,
+        true => ContentOwnership::Foreign,
         // It is being deleted already, together with its owner.
-        false if metadata.deletion_timestamp.is_some() => Standing::NoLoss,
-        false => Standing::Held(holders),
+        false if metadata.deletion_timestamp.is_some() => ContentOwnership::NoLoss,
+        false => ContentOwnership::Held(holders),
     }
 }
 
-fn item(kind: &Kind, metadata: Metadata, named: Option<(&'static str, String)>, standing: Standing) -> Item {
+fn item(
+    kind: &Kind,
+    metadata: Metadata,
+    named: Option<(&'static str, String)>,
+    ownership: ContentOwnership,
+) -> ContainedObject {
     let Metadata { name, namespace, uid, .. } = metadata;
-    let label = match standing {
-        Standing::NoLoss => String::new(),
+    let label = match ownership {
+        ContentOwnership::NoLoss => String::new(),
         _ if namespace.is_empty() => format!("{} {name}", kind.resource.plural),
         _ => format!("{} {namespace}/{name}", kind.resource.plural),
     };
-    Item { label, namespace, uid, named, standing }
+    ContainedObject { label, namespace, uid, named, ownership }
 }
 
 fn owners(metadata: &Metadata) -> Vec<Holder> {
@@ -158,21 +174,22 @@ fn holders(plural: &str, group: &str, metadata: &Metadata) -> Vec<Holder> {
 }
 
 /// Returns the foreign objects among all that were listed in one namespace. `kinds` are the kinds that were listed.
-pub(super) fn namespace(kinds: &[Kind], lists: Vec<Items<Item>>) -> Foreign {
+pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>) -> Foreign {
     let mut foreign = Foreign { more: lists.iter().any(|list| list.more), ..Foreign::default() };
     let items: Vec<_> = lists.into_iter().flat_map(|list| list.items).collect();
-    let (held, free): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| matches!(item.standing, Standing::Held(_)));
+    let (held, free): (Vec<_>, Vec<_>) =
+        items.into_iter().partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
     free.iter().for_each(|item| foreign.note(item));
     if foreign.more {
         // The lists are incomplete, so owners may be missing. The objects found so far are enough to refuse the deletion.
         return foreign;
     }
-    let mut seen = Seen::default();
+    let mut seen = RootedObjects::default();
     free.iter().for_each(|item| seen.add(item));
     let mut held: Vec<_> = held.iter().collect();
     for _ in 0..CHAIN {
-        let is_held = |item: &&Item| item.holders().iter().all(|holder| seen.has(holder));
-        let (now, later): (Vec<&Item>, Vec<&Item>) = held.iter().copied().partition(is_held);
+        let is_held = |item: &&ContainedObject| item.holders().iter().all(|holder| seen.has(holder));
+        let (now, later): (Vec<&ContainedObject>, Vec<&ContainedObject>) = held.iter().copied().partition(is_held);
         if now.is_empty() {
             break;
         }
@@ -186,7 +203,7 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<Items<Item>>) -> Foreign {
         Holder::Owner(owner) => kinds.contains(&(group(&owner.api_version), owner.kind.as_str())),
         Holder::Named(..) => true,
     };
-    let orphaned = |item: &&Item| item.holders().iter().all(|holder| seen.has(holder) || is_gone(holder));
+    let orphaned = |item: &&ContainedObject| item.holders().iter().all(|holder| seen.has(holder) || is_gone(holder));
     foreign.orphaned = foreign.count == 0 && !held.is_empty() && held.iter().all(orphaned);
     held.into_iter().for_each(|item| foreign.add(item.label.clone()));
     foreign
@@ -194,13 +211,13 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<Items<Item>>) -> Foreign {
 
 /// Objects that belong to no other object, or only to objects in this set.
 #[derive(Default)]
-struct Seen<'a> {
+struct RootedObjects<'a> {
     uids: HashSet<&'a str>,
     names: HashSet<(&'static str, &'a str)>,
 }
 
-impl<'a> Seen<'a> {
-    fn add(&mut self, item: &'a Item) {
+impl<'a> RootedObjects<'a> {
+    fn add(&mut self, item: &'a ContainedObject) {
         self.uids.insert(&item.uid);
         self.names.extend(item.named.as_ref().map(|(resource, name)| (*resource, name.as_str())));
     }
@@ -218,13 +235,14 @@ mod tests {
     use super::*;
     use crate::kubernetes::{client::discovery::Resource, objects::object::DESIGN_LABEL};
 
-    const OWN: Own<'static> = Own { judge: &by_label, deletes_foreign: false, deletes_crd: &|_| false };
+    const OWN: ContentDeletionRules<'static> =
+        ContentDeletionRules { judge: &by_label, deletes_foreign: false, deletes_crd: &|_| false };
 
-    fn by_label(object: Live<'_>) -> Content {
+    fn by_label(object: Live<'_>) -> ContentClass {
         if object.metadata.labels.get(DESIGN_LABEL).is_some_and(|id| id == "ours") {
-            Content::NoLoss
+            ContentClass::NoLoss
         } else {
-            Content::Foreign
+            ContentClass::Foreign
         }
     }
 
@@ -237,7 +255,7 @@ mod tests {
         Metadata { name: name.into(), namespace: "shop".into(), uid: format!("uid of {name}"), ..Metadata::default() }
     }
 
-    fn marked(name: &str, design: &str) -> Metadata {
+    fn labelled(name: &str, design: &str) -> Metadata {
         Metadata { labels: [(DESIGN_LABEL.to_owned(), design.to_owned())].into(), ..object(name) }
     }
 
@@ -259,13 +277,14 @@ mod tests {
         let default_objects = default_objects.map(|place| place.parse().unwrap()).into_iter().collect();
         let items =
             objects.into_iter().map(|(kind, object)| in_namespace(kind, object, &OWN, &default_objects)).collect();
-        namespace(&kinds, vec![Items { items, more: false }])
+        namespace(&kinds, vec![ListResult { items, more: false }])
     }
 
     #[test]
     fn what_is_not_of_the_design_is_named() {
         let maps = kind("v1", "ConfigMap", "configmaps");
-        let foreign = weighed(vec![(&maps, marked("a", "ours")), (&maps, marked("b", "theirs")), (&maps, object("c"))]);
+        let foreign =
+            weighed(vec![(&maps, labelled("a", "ours")), (&maps, labelled("b", "theirs")), (&maps, object("c"))]);
         assert_eq!(foreign.names, ["configmaps shop/b", "configmaps shop/c"]);
         assert!(!foreign.orphaned);
     }
@@ -275,7 +294,7 @@ mod tests {
         let maps = kind("v1", "ConfigMap", "configmaps");
         let child = owned("child", &[("v1", "ConfigMap", "parent")]);
         let grandchild = owned("grandchild", &[("v1", "ConfigMap", "child")]);
-        let ours = vec![(&maps, grandchild.clone()), (&maps, child.clone()), (&maps, marked("parent", "ours"))];
+        let ours = vec![(&maps, grandchild.clone()), (&maps, child.clone()), (&maps, labelled("parent", "ours"))];
         assert_eq!(weighed(ours).count, 0);
         // If the owner is foreign, only the owner is reported.
         let theirs = vec![(&maps, grandchild), (&maps, child), (&maps, object("parent"))];
@@ -288,7 +307,7 @@ mod tests {
         let foreign = weighed(vec![(&maps, owned("child", &[("v1", "Node", "n"), ("v1", "ConfigMap", "gone")]))]);
         assert_eq!((foreign.count, foreign.orphaned), (1, false));
         let both = owned("both", &[("v1", "Node", "n"), ("v1", "ConfigMap", "parent")]);
-        assert_eq!(weighed(vec![(&maps, both), (&maps, marked("parent", "ours"))]).count, 1);
+        assert_eq!(weighed(vec![(&maps, both), (&maps, labelled("parent", "ours"))]).count, 1);
     }
 
     #[test]
@@ -326,7 +345,7 @@ mod tests {
             (&maps, object("kube-root-ca.crt")),
             (&accounts, object("default")),
             (&secrets, token("default")),
-            (&services, marked("web", "ours")),
+            (&services, labelled("web", "ours")),
             (&endpoints, object("web")),
         ];
         assert_eq!(weighed(nobodys).count, 0);
@@ -344,9 +363,9 @@ mod tests {
     #[test]
     fn of_a_kind_owned_objects_count_too() {
         let widgets = kind("a.example/v1", "Widget", "widgets");
-        let standing = |object| of_kind(&widgets, object, &OWN).standing;
-        assert_eq!(standing(marked("a", "ours")), Standing::NoLoss);
-        assert_eq!(standing(object("a")), Standing::Foreign);
-        assert!(matches!(standing(owned("a", &[("v1", "Service", "s")])), Standing::Held(_)));
+        let ownership = |object| of_kind(&widgets, object, &OWN).ownership;
+        assert_eq!(ownership(labelled("a", "ours")), ContentOwnership::NoLoss);
+        assert_eq!(ownership(object("a")), ContentOwnership::Foreign);
+        assert!(matches!(ownership(owned("a", &[("v1", "Service", "s")])), ContentOwnership::Held(_)));
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
-use super::{API_VERSION, Kinds, LAST_RUN, MANAGED_BY, OF_DESIGN, PURPOSE, Taken, left, name_of};
+use super::{API_VERSION, HeldLease, Kinds, LAST_RUN, MANAGED_BY, OF_DESIGN, PURPOSE, left, name_of};
 use crate::{
     kubernetes::{
         client::discovery::Resource,
         objects::{
             Cluster,
-            listing::{self, Ask, Kind, Piece, Selector, Unlisted},
+            listing::{self, Ask, Kind, ListError, ListSelector, Piece},
         },
     },
     policy::{
@@ -22,7 +22,7 @@ use crate::{
 
 /// What the Leases record of one deployment.
 #[derive(Default)]
-pub(crate) struct Recorded {
+pub(crate) struct RecordedDeployment {
     pub(crate) deployment: Deployment,
     /// Of all copies of its design.
     pub(crate) kinds: Kinds,
@@ -30,18 +30,18 @@ pub(crate) struct Recorded {
 }
 
 /// The deployments of a cluster, by name.
-pub(crate) struct Records {
-    pub(crate) all: Vec<Recorded>,
+pub(crate) struct RecordedDeployments {
+    pub(crate) all: Vec<RecordedDeployment>,
     /// The namespaces that were searched, if the credentials may not search all.
     pub(crate) only_in: Option<Vec<String>>,
 }
 
 /// The Lease of a design.
-struct Found {
+struct DesignLease {
     design: String,
     is_beside: bool,
     is_held: bool,
-    taken: Taken,
+    taken: HeldLease,
 }
 
 /// Lists the deployments in all namespaces or, if that is forbidden, in those of `namespaces` where it is not. With
@@ -51,31 +51,35 @@ pub(crate) async fn all(
     design: Option<&str>,
     namespaces: &[&str],
     deadline: Instant,
-) -> Result<Records, Unlisted> {
+) -> Result<RecordedDeployments, ListError> {
     let name = design.map(name_of);
-    let selector = name.as_deref().map_or(Selector::Label(MANAGED_BY), Selector::Name);
+    let selector = name.as_deref().map_or(ListSelector::Label(MANAGED_BY), ListSelector::Name);
     let forbidden = match list(cluster, selector, "", deadline).await {
-        Err(forbidden @ Unlisted::Forbidden(_)) => forbidden,
-        found => return Ok(Records { all: combine(found?), only_in: None }),
+        Err(forbidden @ ListError::Forbidden(_)) => forbidden,
+        found => return Ok(RecordedDeployments { all: combine(found?), only_in: None }),
     };
     let mut found = Vec::new();
     let mut only_in = Vec::new();
     for namespace in namespaces {
         match list(cluster, selector, namespace, deadline).await {
-            Err(Unlisted::Forbidden(_)) => continue,
+            Err(ListError::Forbidden(_)) => continue,
             more => found.extend(more?),
         }
         only_in.push((*namespace).to_owned());
     }
-    if only_in.is_empty() { Err(forbidden) } else { Ok(Records { all: combine(found), only_in: Some(only_in) }) }
+    if only_in.is_empty() {
+        Err(forbidden)
+    } else {
+        Ok(RecordedDeployments { all: combine(found), only_in: Some(only_in) })
+    }
 }
 
 async fn list(
     cluster: &Cluster,
-    selector: Selector<'_>,
+    selector: ListSelector<'_>,
     namespace: &str,
     deadline: Instant,
-) -> Result<Vec<Found>, Unlisted> {
+) -> Result<Vec<DesignLease>, ListError> {
     let resource = Resource { plural: "leases".into(), namespaced: true, has_status: false };
     let kind = Kind { api_version: API_VERSION.into(), kind: "Lease".into(), resource };
     let ask = Ask { accept: "application/json", selector, whole: true };
@@ -93,7 +97,12 @@ async fn list(
             let is_beside = lease.metadata.labels.contains_key(BESIDE_OBJECTS);
             let is_held = left(&lease, reply.date()).is_some();
             let is_its_lease = lease.metadata.name == name_of(&design);
-            is_its_lease.then(|| Found { design, is_beside, is_held, taken: Taken::with_run_in(LAST_RUN, lease) })
+            is_its_lease.then(|| DesignLease {
+                design,
+                is_beside,
+                is_held,
+                taken: HeldLease::with_run_in(LAST_RUN, lease),
+            })
         }));
         Ok(next)
     };
@@ -101,10 +110,10 @@ async fn list(
     Ok(found)
 }
 
-fn combine(mut found: Vec<Found>) -> Vec<Recorded> {
-    found.sort_by_key(|it| it.is_beside);
+fn combine(mut found: Vec<DesignLease>) -> Vec<RecordedDeployment> {
+    found.sort_by_key(|lease| lease.is_beside);
     let mut designs = BTreeMap::<_, (Vec<Deployment>, Kinds, Vec<String>)>::new();
-    for Found { design, is_held, taken, .. } in found {
+    for DesignLease { design, is_held, taken, .. } in found {
         let deployments = taken.deployments_before(&design, "");
         let (all, kinds, going) = designs.entry(design).or_default();
         deployment::merge(all, deployments);
@@ -114,10 +123,16 @@ fn combine(mut found: Vec<Found>) -> Vec<Recorded> {
     let mut all = Vec::new();
     for (deployments, kinds, going) in designs.into_values() {
         for deployment in deployments {
-            all.push(Recorded { in_progress: going.contains(&deployment.run), kinds: kinds.clone(), deployment });
+            all.push(RecordedDeployment {
+                in_progress: going.contains(&deployment.run),
+                kinds: kinds.clone(),
+                deployment,
+            });
         }
     }
-    let key = |it: &Deployment| (it.name.is_empty(), it.name.clone(), it.instance.clone(), it.namespace.clone());
-    all.sort_by_cached_key(|it| key(&it.deployment));
+    let key = |deployment: &Deployment| {
+        (deployment.name.is_empty(), deployment.name.clone(), deployment.instance.clone(), deployment.namespace.clone())
+    };
+    all.sort_by_cached_key(|recorded| key(&recorded.deployment));
     all
 }

@@ -34,7 +34,7 @@ pub(crate) struct Kinds(BTreeSet<(String, String)>);
 
 /// The kinds that a design has had in a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Inventory {
+pub(crate) struct KindInventory {
     pub(crate) kinds: Kinds,
     /// `None` if that was never checked. A Lease that was lost and created again looks like that of a new design.
     pub(crate) is_complete: Option<bool>,
@@ -42,7 +42,7 @@ pub(crate) struct Inventory {
     pub(crate) hooks: Option<String>,
 }
 
-impl Inventory {
+impl KindInventory {
     pub(crate) fn and(&self, kinds: &Kinds) -> Self {
         Self { kinds: self.kinds.and(kinds), is_complete: self.is_complete, hooks: self.hooks.clone() }
     }

@@ -2,20 +2,20 @@
 
 use tokio::time::Instant;
 
-use super::report::Report;
+use super::report::ReadinessReport;
 use crate::{
     kubernetes::client::discovery::Resource,
     plan::Extension,
-    policy::{readiness::Written, responses::classify::Subject},
+    policy::{readiness::AwaitedWrite, responses::classify::Subject},
 };
 
 /// An object to wait for.
-pub(crate) struct Awaited<'a> {
+pub(crate) struct ReadinessTarget<'a> {
     pub(crate) subject: Subject<'a>,
     pub(crate) resource: &'a Resource,
     /// The design whose mark the object carries, if it has one.
     pub(crate) design_id: &'a str,
-    pub(crate) written: Written,
+    pub(crate) written: AwaitedWrite,
     /// Whether the run fails unless the object is ready. A slow controller then gets all the time there is.
     pub(crate) is_required: bool,
     /// Whether it is the object of a hook, which has to complete.
@@ -25,5 +25,5 @@ pub(crate) struct Awaited<'a> {
     /// Returns when the run has last changed, or is expected to change, something else that may repair the object.
     pub(crate) last_repair: &'a (dyn Fn() -> Option<Instant> + Send + Sync),
     /// Called now and then with the progress of a long wait.
-    pub(crate) report: &'a (dyn Fn(Report) + Send + Sync),
+    pub(crate) report: &'a (dyn Fn(ReadinessReport) + Send + Sync),
 }

@@ -17,8 +17,8 @@ use crate::{
         client::discovery::Resource,
         objects::{
             Cluster,
-            object::{self, Found},
-            watch::{self, Event, Start, Watched},
+            object::{self, ReadResult},
+            watch::{self, ObjectEvent, WatchStart, WatchedObject},
         },
     },
     policy::{
@@ -28,13 +28,13 @@ use crate::{
 };
 
 /// Time limit for each of these reads. The wait does not look at its object meanwhile.
-const PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The hints of the definitions of a cluster, by plural and API version.
 #[derive(Default)]
-pub(in crate::kubernetes::objects) struct Definitions(Mutex<BTreeMap<[String; 2], Once>>);
+pub(in crate::kubernetes::objects) struct CrdHintsCache(Mutex<BTreeMap<[String; 2], HintsCell>>);
 
-type Once = Arc<OnceCell<Arc<Hints>>>;
+type HintsCell = Arc<OnceCell<Arc<Hints>>>;
 
 /// Returns what the definition of the object's kind tells. It is read once in a run.
 pub(super) async fn hints(
@@ -47,13 +47,13 @@ pub(super) async fn hints(
     let api_version = subject.api_version;
     let key = [plural.clone(), api_version.to_owned()];
     let once =
-        cluster.definitions.0.lock().expect("nothing panics while it holds the lock").entry(key).or_default().clone();
+        cluster.crd_hints.0.lock().expect("nothing panics while it holds the lock").entry(key).or_default().clone();
     let read = async || {
         let (group, version) = api_version.split_once('/').unwrap_or_default();
         let kind = ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions"];
         Arc::new(match read(cluster, kind, &format!("{plural}.{group}"), deadline).await {
-            Ok(Found::There(definition)) => Hints::of(&definition, version),
-            Ok(Found::NotThere) | Err(_) => Hints::default(),
+            Ok(ReadResult::There(crd)) => Hints::of(&crd, version),
+            Ok(ReadResult::NotThere) | Err(_) => Hints::default(),
         })
     };
     once.get_or_init(read).await.clone()
@@ -77,11 +77,11 @@ pub(super) async fn is_bound_later(
     if name.is_empty() || has_volume || claim["metadata"]["deletionTimestamp"].is_string() {
         return Some(false);
     }
-    let deadline = deadline.min(Instant::now() + PATIENCE);
+    let deadline = deadline.min(Instant::now() + READ_TIMEOUT);
     match read(cluster, ["storage.k8s.io/v1", "StorageClass", "storageclasses"], name, deadline).await {
-        Ok(Found::There(class)) => Some(class["volumeBindingMode"] == "WaitForFirstConsumer"),
+        Ok(ReadResult::There(class)) => Some(class["volumeBindingMode"] == "WaitForFirstConsumer"),
         Err(Verdict::Refused(_)) => Some(false),
-        Ok(Found::NotThere) | Err(_) => None,
+        Ok(ReadResult::NotThere) | Err(_) => None,
     }
 }
 
@@ -95,16 +95,16 @@ pub(super) async fn last_state(
     let (sender, receiver) = oneshot::channel();
     let uid = seen["metadata"]["uid"].clone();
     let mut sender = Some(sender);
-    let on_event = move |event: Event<Value>| {
-        if let Event::Deleted(object) = event
+    let on_event = move |event: ObjectEvent<Value>| {
+        if let ObjectEvent::Deleted(object) = event
             && let Some(sender) = sender.take_if(|_| object["metadata"]["uid"] == uid)
         {
             sender.send(object).ok();
         }
     };
-    let start = Start::After(seen.resource_version().to_owned());
+    let start = WatchStart::After(seen.resource_version().to_owned());
     let _watch = watch::spawn(cluster, subject, resource, start, on_event);
-    timeout(PATIENCE, receiver).await.ok()?.ok()
+    timeout(READ_TIMEOUT, receiver).await.ok()?.ok()
 }
 
 /// Reads a cluster-scoped object.
@@ -113,7 +113,7 @@ async fn read(
     [api_version, kind, plural]: [&str; 3],
     name: &str,
     deadline: Instant,
-) -> Result<Found<Value>, Verdict> {
+) -> Result<ReadResult<Value>, Verdict> {
     let subject = Subject::new(&cluster.name, api_version, kind, "", name);
     let resource = Resource { plural: plural.into(), namespaced: false, has_status: false };
     object::read(cluster, &subject, &resource, "application/json", deadline).await

@@ -5,14 +5,14 @@ use switchyard_proto::v1::Readiness;
 use crate::{
     kubernetes::objects::diagnosis::{Blamed, Diagnosis},
     mask::Unmasked,
-    policy::readiness::State,
+    policy::readiness::ReadinessState,
 };
 
 const RULE_HINT: &str = "a health rule (--health-rules) can say when this kind is ready";
 
 /// The readiness of an object.
 #[derive(Clone)]
-pub(crate) struct Report {
+pub(crate) struct ReadinessReport {
     pub(crate) readiness: Readiness,
     /// Explanation for the user.
     pub(crate) note: Option<Unmasked>,
@@ -29,11 +29,11 @@ pub(super) enum Goal {
     Completed,
 }
 
-impl Report {
+impl ReadinessReport {
     pub(crate) const READY: Self = Self { readiness: Readiness::Ready, note: None, blamed: None, is_on_its_way: false };
 
     /// Returns the report on an object in `state`. `when` states the time of that, such as "after 5s".
-    pub(super) fn of(goal: Goal, state: &State, when: &str, diagnosis: Diagnosis) -> Self {
+    pub(super) fn of(goal: Goal, state: &ReadinessState, when: &str, diagnosis: Diagnosis) -> Self {
         let (not_yet, never) = match goal {
             Goal::Ready => ("not ready", "it will not become ready"),
             Goal::Completed => ("has not completed", "has failed"),
@@ -46,17 +46,19 @@ impl Report {
         };
         let unknown = |why: &str| (Readiness::Unknown, format!("not known to be ready {when}: {why}"));
         let (readiness, note) = match state {
-            State::Ready => return Self::READY,
-            State::Partial => {
+            ReadinessState::Ready => return Self::READY,
+            ReadinessState::Partial => {
                 (Readiness::Progressing, format!("not ready {when}: its status is good so far, but may be incomplete"))
             }
-            State::Progressing(why) => (Readiness::Progressing, format!("{not_yet} {when}: {}", explained(why))),
-            State::Stalled(why) => (Readiness::Stalled, format!("{never}: {}", explained(why))),
-            State::Silent => {
+            ReadinessState::Progressing(why) => {
+                (Readiness::Progressing, format!("{not_yet} {when}: {}", explained(why)))
+            }
+            ReadinessState::Stalled(why) => (Readiness::Stalled, format!("{never}: {}", explained(why))),
+            ReadinessState::Silent => {
                 unknown(&format!("no status was reported; check that its controller runs. If it has none, {RULE_HINT}"))
             }
-            State::Unclear(why) => unknown(&format!("{why}; {RULE_HINT}")),
-            State::Outdated => {
+            ReadinessState::Unclear(why) => unknown(&format!("{why}; {RULE_HINT}")),
+            ReadinessState::Outdated => {
                 unknown("its status may be about an earlier generation, since it has not changed after the write")
             }
         };

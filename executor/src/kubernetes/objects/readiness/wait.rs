@@ -7,20 +7,22 @@ use tokio::time::{Duration, Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    awaited::Awaited,
+    awaited::ReadinessTarget,
     context,
-    report::{Goal, Report},
+    report::{Goal, ReadinessReport},
 };
 use crate::{
     kubernetes::objects::{
         Cluster,
         diagnosis::{self, Diagnosis},
-        object::{self, Found},
-        states::{Look, Looks},
-        watch::Selector,
+        object::{self, ReadResult},
+        states::{Looks, WatchedObjectState},
+        watch::WatchSelector,
     },
     policy::{
-        readiness::{Judge, SinceWrite, State, expires, has_ended, pod_counts, pods, time_to_recover},
+        readiness::{
+            ReadinessJudge, ReadinessState, SinceWrite, expires, has_ended, pod_counts, pods, time_to_recover,
+        },
         responses::{classify::Verdict, failure::Reason},
     },
 };
@@ -47,16 +49,16 @@ const BETWEEN_CHECKS: Duration = Duration::from_millis(250);
 
 const DELETED: &str = "it was deleted during the wait";
 
-pub(super) struct Wait<'a> {
+pub(super) struct ReadinessWaiter<'a> {
     cluster: &'a Cluster,
-    what: &'a Awaited<'a>,
+    what: &'a ReadinessTarget<'a>,
     stop: &'a CancellationToken,
     began: Instant,
     /// The deadline without any extension.
     deadline: Instant,
-    judge: &'a Judge<'a>,
+    judge: &'a ReadinessJudge<'a>,
     since: SinceWrite<'a>,
-    state: State,
+    state: ReadinessState,
     /// The object that is in this state.
     latest: Option<Arc<Value>>,
     /// When the cluster has last shown it.
@@ -69,19 +71,19 @@ pub(super) struct Wait<'a> {
 }
 
 /// What a read of the object means for the wait.
-enum Read {
+enum ReadOutcome {
     Seen,
     Failed(String),
     Forbidden(String),
     /// The object is gone, with this result.
-    Gone(Report),
+    Gone(ReadinessReport),
 }
 
-impl<'a> Wait<'a> {
+impl<'a> ReadinessWaiter<'a> {
     pub(super) fn new(
         cluster: &'a Cluster,
-        what: &'a Awaited<'a>,
-        (judge, since, state): (&'a Judge<'a>, SinceWrite<'a>, State),
+        what: &'a ReadinessTarget<'a>,
+        (judge, since, state): (&'a ReadinessJudge<'a>, SinceWrite<'a>, ReadinessState),
         stop: &'a CancellationToken,
         deadline: Instant,
     ) -> Self {
@@ -105,7 +107,7 @@ impl<'a> Wait<'a> {
     }
 
     /// `lacks_class` states that the object is a claim whose class is not known yet.
-    pub(super) async fn run(mut self, lacks_class: bool) -> Report {
+    pub(super) async fn run(mut self, lacks_class: bool) -> ReadinessReport {
         let Self { cluster, what, stop, began, .. } = self;
         let mut next_diagnosis = began + FIRST_REPORT;
         let mut next_report = began + FIRST_REPORT;
@@ -116,7 +118,8 @@ impl<'a> Wait<'a> {
         // `None` once the watch has been refused.
         let mut looks = Some(self.subscribe());
         while !self.is_over() {
-            settled = (self.state == State::Partial).then(|| settled.unwrap_or_else(|| Instant::now() + SETTLING));
+            settled =
+                (self.state == ReadinessState::Partial).then(|| settled.unwrap_or_else(|| Instant::now() + SETTLING));
             let end = self.end();
             let look = tokio::select! {
                 // Cancellation is checked first: a busy watch could starve it.
@@ -129,7 +132,7 @@ impl<'a> Wait<'a> {
                 () = sleep_until(next_diagnosis) => {
                     next_diagnosis = Instant::now() + began.elapsed().min(BETWEEN_DIAGNOSES);
                     // A watch never shows what was deleted before it opened, or between two of its openings.
-                    if self.latest.as_deref().is_some_and(expires) && let Read::Gone(report) = self.read().await {
+                    if self.latest.as_deref().is_some_and(expires) && let ReadOutcome::Gone(report) = self.read().await {
                         return report;
                     }
                     self.diagnose().await;
@@ -143,7 +146,7 @@ impl<'a> Wait<'a> {
                 () = sleep_until(next_class.unwrap_or(end)) => {
                     let read = context::is_bound_later(cluster, &what.subject, self.latest.as_deref(), end);
                     match stop.run_until_cancelled(read).await.flatten() {
-                        Some(true) => return Report::bound_later(),
+                        Some(true) => return ReadinessReport::bound_later(),
                         Some(false) => next_class = None,
                         None => next_class = Some(Instant::now() + began.elapsed().min(BETWEEN_READS)),
                     }
@@ -152,41 +155,45 @@ impl<'a> Wait<'a> {
                 Some(look) = async { Some(looks.as_mut()?.next().await) } => look,
                 () = sleep_until(next_read) => {
                     match self.read().await {
-                        Read::Gone(report) => return report,
-                        Read::Forbidden(message) if looks.is_none() => {
+                        ReadOutcome::Gone(report) => return report,
+                        ReadOutcome::Forbidden(message) if looks.is_none() => {
                             let why = "not known to be ready: the credentials may neither watch nor get it (403)";
-                            return Report::unknown(format!("{why}: {message}"));
+                            return ReadinessReport::unknown(format!("{why}: {message}"));
                         }
-                        Read::Seen | Read::Failed(_) | Read::Forbidden(_) => next_read = Instant::now() + BETWEEN_READS,
+                        ReadOutcome::Seen | ReadOutcome::Failed(_) | ReadOutcome::Forbidden(_) => next_read = Instant::now() + BETWEEN_READS,
                     }
                     continue;
                 }
-                () = sleep_until(settled.unwrap_or(end)), if settled.is_some() => return Report::READY,
-                () = sleep(BETWEEN_CHECKS), if matches!(self.state, State::Stalled(_)) => continue,
+                () = sleep_until(settled.unwrap_or(end)), if settled.is_some() => return ReadinessReport::READY,
+                () = sleep(BETWEEN_CHECKS), if matches!(self.state, ReadinessState::Stalled(_)) => continue,
             };
             match look {
                 // An existing watch may still show the object from before the write, or one that the write has replaced.
-                Look::There(object) | Look::Gone(object) if self.is_outdated(&object) => {}
-                Look::There(object) => {
+                WatchedObjectState::There(object) | WatchedObjectState::Gone(object) if self.is_outdated(&object) => {}
+                WatchedObjectState::There(object) => {
                     self.see(object);
                     next_read = Instant::now() + NEXT_LOOK;
                 }
-                Look::Gone(object) if has_ended(&object) => self.see(object),
-                Look::Gone(_) => match self.read().await {
+                WatchedObjectState::Gone(object) if has_ended(&object) => self.see(object),
+                WatchedObjectState::Gone(_) => match self.read().await {
                     // It has only lost its label.
-                    Read::Seen => looks = Some(self.subscribe()),
-                    Read::Failed(_) => next_read = Instant::now() + BETWEEN_READS,
-                    Read::Gone(_) | Read::Forbidden(_) => return Report::unknown(DELETED.into()),
+                    ReadOutcome::Seen => looks = Some(self.subscribe()),
+                    ReadOutcome::Failed(_) => next_read = Instant::now() + BETWEEN_READS,
+                    ReadOutcome::Gone(_) | ReadOutcome::Forbidden(_) => {
+                        return ReadinessReport::unknown(DELETED.into());
+                    }
                 },
-                Look::Nothing => {}
-                Look::Refused if looks.as_ref().is_some_and(Looks::is_wide) => looks = Some(self.subscribe()),
-                Look::Refused => {
+                WatchedObjectState::Nothing => {}
+                WatchedObjectState::Refused if looks.as_ref().is_some_and(Looks::is_wide) => {
+                    looks = Some(self.subscribe())
+                }
+                WatchedObjectState::Refused => {
                     looks = None;
                     next_read = Instant::now();
                 }
             }
         }
-        if self.state != State::Ready {
+        if self.state != ReadinessState::Ready {
             self.diagnose().await;
         }
         self.report("")
@@ -200,19 +207,19 @@ impl<'a> Wait<'a> {
     }
 
     /// Returns the report on a wait whose time is up, unless a fresh read shows that it is over or gets more time.
-    async fn at_the_end(&mut self) -> Option<Report> {
+    async fn at_the_end(&mut self) -> Option<ReadinessReport> {
         let after = format!("after {:.1?}", self.began.elapsed());
         let failure = match self.read().await {
-            Read::Seen if self.is_over() => return None,
-            Read::Seen => None,
-            Read::Gone(report) => return Some(report),
-            Read::Failed(why) | Read::Forbidden(why) => Some(why),
+            ReadOutcome::Seen if self.is_over() => return None,
+            ReadOutcome::Seen => None,
+            ReadOutcome::Gone(report) => return Some(report),
+            ReadOutcome::Failed(why) | ReadOutcome::Forbidden(why) => Some(why),
         };
         // The state that a working watch has shown is as good as a read.
         let is_stale = self.seen_at == self.began || self.seen_at.elapsed() > NEXT_LOOK;
         if is_stale && let Some(why) = failure {
             let is_cancelled = self.stop.is_cancelled();
-            return (!is_cancelled).then(|| Report::unknown(format!("not known to be ready {after}: {why}")));
+            return (!is_cancelled).then(|| ReadinessReport::unknown(format!("not known to be ready {after}: {why}")));
         }
         self.diagnose().await;
         (self.end() <= Instant::now()).then(|| self.report(&after))
@@ -220,30 +227,30 @@ impl<'a> Wait<'a> {
 
     /// Joins the watch of the design's objects, or watches the object by its name if it lacks the label.
     fn subscribe(&self) -> Looks {
-        let Awaited { subject, resource, design_id, .. } = self.what;
+        let ReadinessTarget { subject, resource, design_id, .. } = self.what;
         let selector = match &self.latest {
             Some(object) if object["metadata"]["labels"][object::DESIGN_LABEL] != *design_id => {
-                Selector::Name(subject.name.to_owned())
+                WatchSelector::Name(subject.name.to_owned())
             }
-            _ => Selector::Design((*design_id).to_owned()),
+            _ => WatchSelector::Design((*design_id).to_owned()),
         };
         self.cluster.watches.looks(self.cluster, subject, resource, selector)
     }
 
-    async fn read(&mut self) -> Read {
-        let Awaited { subject, resource, .. } = self.what;
+    async fn read(&mut self) -> ReadOutcome {
+        let ReadinessTarget { subject, resource, .. } = self.what;
         let read = object::read(self.cluster, subject, resource, "application/json", Instant::now() + LONGEST_READ);
         match self.stop.run_until_cancelled(read).await {
-            Some(Ok(Found::There(object))) => {
+            Some(Ok(ReadResult::There(object))) => {
                 self.see(Arc::new(object));
-                Read::Seen
+                ReadOutcome::Seen
             }
-            Some(Ok(Found::NotThere)) => Read::Gone(self.deleted().await),
+            Some(Ok(ReadResult::NotThere)) => ReadOutcome::Gone(self.deleted().await),
             Some(Err(Verdict::Refused(failure))) if failure.reason == Reason::Forbidden => {
-                Read::Forbidden(failure.message)
+                ReadOutcome::Forbidden(failure.message)
             }
-            Some(Err(verdict)) => Read::Failed(format!("it cannot be read: {}", verdict.failure().message)),
-            None => Read::Failed("the wait was cancelled".into()),
+            Some(Err(verdict)) => ReadOutcome::Failed(format!("it cannot be read: {}", verdict.failure().message)),
+            None => ReadOutcome::Failed("the wait was cancelled".into()),
         }
     }
 
@@ -264,18 +271,24 @@ impl<'a> Wait<'a> {
 
     /// Reports whether the object is ready, or has stalled and has had its time to recover.
     fn is_over(&self) -> bool {
-        let State::Stalled(_) = self.state else { return self.state == State::Ready };
-        let patience = self.latest.as_deref().and_then(time_to_recover);
-        patience.is_none_or(|patience| (self.what.last_repair)().is_none_or(|repair| repair.elapsed() >= patience))
+        let ReadinessState::Stalled(_) = self.state else { return self.state == ReadinessState::Ready };
+        let recovery_timeout = self.latest.as_deref().and_then(time_to_recover);
+        recovery_timeout.is_none_or(|recovery_timeout| {
+            (self.what.last_repair)().is_none_or(|repair| repair.elapsed() >= recovery_timeout)
+        })
     }
 
     /// Returns the report on an object whose deletion no watch has shown. A Job may have ended first.
-    async fn deleted(&mut self) -> Report {
-        let Some(seen) = self.latest.clone().filter(|job| expires(job)) else { return Report::unknown(DELETED.into()) };
-        let Awaited { subject, resource, .. } = self.what;
+    async fn deleted(&mut self) -> ReadinessReport {
+        let Some(seen) = self.latest.clone().filter(|job| expires(job)) else {
+            return ReadinessReport::unknown(DELETED.into());
+        };
+        let ReadinessTarget { subject, resource, .. } = self.what;
         let last = self.stop.run_until_cancelled(context::last_state(self.cluster, subject, resource, &seen));
         let Some(last) = last.await.flatten().filter(has_ended) else {
-            return Report::unknown(format!("{DELETED}, with no known result; raise its ttlSecondsAfterFinished"));
+            return ReadinessReport::unknown(format!(
+                "{DELETED}, with no known result; raise its ttlSecondsAfterFinished"
+            ));
         };
         self.see(Arc::new(last));
         self.report("")
@@ -285,16 +298,19 @@ impl<'a> Wait<'a> {
     /// changed.
     fn may_stay_unknown(&self) -> bool {
         let may_stay = match self.state {
-            State::Outdated => true,
-            State::Silent | State::Unclear(_) => !self.judge.expects_status(),
-            State::Ready | State::Partial | State::Progressing(_) | State::Stalled(_) => false,
+            ReadinessState::Outdated => true,
+            ReadinessState::Silent | ReadinessState::Unclear(_) => !self.judge.expects_status(),
+            ReadinessState::Ready
+            | ReadinessState::Partial
+            | ReadinessState::Progressing(_)
+            | ReadinessState::Stalled(_) => false,
         };
         may_stay && !self.what.is_required
     }
 
     /// Reads the pods, if the object is a workload. A read that fails leaves what was found before.
     async fn diagnose(&mut self) {
-        if self.state == State::Ready {
+        if self.state == ReadinessState::Ready {
             return;
         }
         let Some(workload) = self.latest.clone() else { return };
@@ -305,26 +321,27 @@ impl<'a> Wait<'a> {
             self.last_progress = Some(Instant::now());
         }
         // A Job that fails may delete its pods, which have told why.
-        if diagnosis.cause.is_some() || !matches!(self.state, State::Stalled(_)) {
+        if diagnosis.cause.is_some() || !matches!(self.state, ReadinessState::Stalled(_)) {
             self.diagnosis = diagnosis;
         }
     }
 
     /// Returns what the wait is for. The note of a hook says so as it is.
-    fn progress(&self) -> Report {
+    fn progress(&self) -> ReadinessReport {
         let report = self.interim("yet");
         if self.what.is_hook { report } else { report.as_awaited() }
     }
 
     /// Returns the report on a wait that is not over, in which a stalled object may still recover.
-    fn interim(&self, when: &str) -> Report {
-        let State::Stalled(why) = &self.state else { return self.report(when) };
-        let state = State::Progressing(format!("it has stalled, and other changes of the run may repair it: {why}"));
-        Report::of(self.goal(), &state, when, self.diagnosis.clone())
+    fn interim(&self, when: &str) -> ReadinessReport {
+        let ReadinessState::Stalled(why) = &self.state else { return self.report(when) };
+        let state =
+            ReadinessState::Progressing(format!("it has stalled, and other changes of the run may repair it: {why}"));
+        ReadinessReport::of(self.goal(), &state, when, self.diagnosis.clone())
     }
 
-    fn report(&self, when: &str) -> Report {
-        Report::of(self.goal(), &self.state, when, self.diagnosis.clone())
+    fn report(&self, when: &str) -> ReadinessReport {
+        ReadinessReport::of(self.goal(), &self.state, when, self.diagnosis.clone())
     }
 
     fn goal(&self) -> Goal {

@@ -5,7 +5,7 @@ use super::*;
 
 /// Returns the paths of the fields that are not held.
 fn paths(declared: &Value, object: &Value) -> Vec<String> {
-    differences(declared, object).into_iter().map(|it| it.path).collect()
+    differences(declared, object).into_iter().map(|difference| difference.path).collect()
 }
 
 #[track_caller]
@@ -23,8 +23,10 @@ fn what_is_added_is_no_difference_and_what_is_missing_or_other_is() {
     });
     let found = differences(&declared, &object);
     let diffs = to_diffs(&found, &Secrets::default());
-    let diffs: Vec<_> =
-        diffs.iter().map(|it| (it.path.as_str(), it.before.text.as_str(), it.after.text.as_str())).collect();
+    let diffs: Vec<_> = diffs
+        .iter()
+        .map(|field| (field.path.as_str(), field.before.text.as_str(), field.after.text.as_str()))
+        .collect();
     let expected =
         [("spec.replicas", "2", "3"), ("spec.paused", "", "true"), ("spec.template.spec.nodeName", "", "\"a\"")];
     assert_eq!(diffs, expected);

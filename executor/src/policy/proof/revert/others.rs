@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::{
     plan::quantity::Quantity,
     policy::managed_fields::{
-        self, Entries, Entry, Fields, applied_by, entries,
+        self, Entries, Fields, ManagedFieldsEntry, applied_by, entries,
         member::{self, Item},
         path,
     },
@@ -22,7 +22,7 @@ struct Sides<'a> {
 /// Returns the object `before` a run as if the changes of others had come before the run too: with their values, and no longer owned
 /// by `manager`. `planned` is what the run has applied, and `found` is the object now.
 pub(crate) fn with_changes_of_others(before: &Value, planned: &Value, found: &Value, manager: &str) -> Value {
-    let Some(ours) = applied_by(before, manager).and_then(Entry::fields) else { return before.clone() };
+    let Some(ours) = applied_by(before, manager).and_then(ManagedFieldsEntry::fields) else { return before.clone() };
     let mut changed = Vec::new();
     Sides { before, found, manager }.collect(ours, Some(planned), &mut Vec::new(), &mut changed);
     let mut object = before.clone();

@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 
 use crate::plan::relations::is_custom;
 use crate::policy::managed_fields::{
-    self, Entry, Fields, entries, member,
-    set::{Members, below},
+    self, Fields, ManagedFieldsEntry, entries, member,
+    set::{ListMembers, below},
 };
 
 /// Fields that the API server sets by itself, without a manager, and that no request can set back.
@@ -21,7 +21,7 @@ const OF_THE_SERVER: [&[&str]; 5] = [
 ];
 
 /// One field in the three states of an object, and who owns what there.
-struct States<'a> {
+struct FieldStates<'a> {
     before: Option<&'a Value>,
     /// As the rollback found it.
     found: Option<&'a Value>,
@@ -37,9 +37,10 @@ struct States<'a> {
 /// Returns what `now` has to become. `found` is the object before the rollback wrote it. All three are in one version.
 /// `is_ours` tells the managers whose fields the run may have changed.
 pub(crate) fn target(before: &Value, found: &Value, now: &Value, is_ours: &dyn Fn(&str) -> bool) -> Value {
-    let of =
-        |object, ours: bool| entries(object).filter(move |it| ours || !is_ours(it.manager)).filter_map(Entry::fields);
-    let root = States {
+    let of = |object, ours: bool| {
+        entries(object).filter(move |entry| ours || !is_ours(entry.manager)).filter_map(ManagedFieldsEntry::fields)
+    };
+    let root = FieldStates {
         before: Some(before),
         found: Some(found),
         now: Some(now),
@@ -56,7 +57,7 @@ pub(crate) fn target(before: &Value, found: &Value, now: &Value, is_ours: &dyn F
     target
 }
 
-impl<'a> States<'a> {
+impl<'a> FieldStates<'a> {
     fn below(&self, member: &str, [before, found, now]: [Option<&'a Value>; 3]) -> Self {
         let [others_before, others_now, all] =
             [&self.others_before, &self.others_now, &self.all].map(|fields| below(fields, member));
@@ -65,7 +66,7 @@ impl<'a> States<'a> {
 
     /// `has_parent` is whether the rollback found the map or list that this field is in.
     fn value(&self, has_parent: bool, path: &mut Vec<&'a str>) -> Option<Value> {
-        let is_theirs_whole = self.others_now.iter().any(|it| member::is_leaf(it));
+        let is_theirs_whole = self.others_now.iter().any(|fields| member::is_leaf(fields));
         match (self.before, self.now) {
             _ if self.before == self.now || OF_THE_SERVER.contains(&&path[..]) => self.now.cloned(),
             (_, Some(now)) if now.is_i64() && self.may_be_scaled(path) => Some(now.clone()),
@@ -89,12 +90,12 @@ impl<'a> States<'a> {
 
     fn map(&self, path: &mut Vec<&'a str>) -> Value {
         let states = [self.before, self.found, self.now];
-        let keys = [self.now, self.before].into_iter().filter_map(|it| it?.as_object()).flat_map(Map::keys);
+        let keys = [self.now, self.before].into_iter().filter_map(|state| state?.as_object()).flat_map(Map::keys);
         let mut target = Map::new();
         for key in keys {
             if !target.contains_key(key) {
                 path.push(key);
-                let field = self.below(&member::of_key(key), states.map(|it| it?.get(key)));
+                let field = self.below(&member::of_key(key), states.map(|state| state?.get(key)));
                 target.extend(field.value(self.found.is_some(), path).map(|value| (key.clone(), value)));
                 path.pop();
             }
@@ -103,22 +104,28 @@ impl<'a> States<'a> {
     }
 
     fn list(&self, before: &'a [Value], now: &'a [Value], path: &mut Vec<&'a str>) -> Value {
-        let lists: Vec<_> = self.all.iter().map(|it| Members::read(it)).filter(|it| !it.is_empty()).collect();
+        let lists: Vec<_> =
+            self.all.iter().map(|fields| ListMembers::read(fields)).filter(|members| !members.is_empty()).collect();
         let Some(any) = lists.first() else { return before.into() };
-        let states = [self.before, self.found, self.now].map(|it| it.and_then(Value::as_array));
-        let keyed = states.map(|items| items.into_iter().flatten().map(|it| (any.key_of(it), it)).collect::<Vec<_>>());
-        let has_repeats =
-            |items: &Vec<(String, _)>| (1..items.len()).any(|ix| items[..ix].iter().any(|it| it.0 == items[ix].0));
+        let states = [self.before, self.found, self.now].map(|state| state.and_then(Value::as_array));
+        let keyed = states.map(|items| {
+            items.into_iter().flatten().map(|list_item| (any.key_of(list_item), list_item)).collect::<Vec<_>>()
+        });
+        let has_repeats = |items: &Vec<(String, _)>| {
+            (1..items.len()).any(|ix| items[..ix].iter().any(|earlier| earlier.0 == items[ix].0))
+        };
         if keyed.iter().any(has_repeats) {
             return if self.others_now.is_empty() { before } else { now }.into();
         }
         // The order is that of before, unless others may have set it.
         let [first, second] = if self.others_now.is_empty() { [&keyed[0], &keyed[2]] } else { [&keyed[2], &keyed[0]] };
-        let items = first.iter().chain(second.iter().filter(|(key, _)| first.iter().all(|it| it.0 != *key)));
+        let items = first.iter().chain(second.iter().filter(|(key, _)| first.iter().all(|listed| listed.0 != *key)));
         path.push("[]");
         let items = items.filter_map(|(key, item)| {
             let member = lists.iter().find_map(|members| members.find(item)).map_or("", |(member, _)| member);
-            let states = keyed.each_ref().map(|items| items.iter().find(|it| it.0 == *key).map(|it| it.1));
+            let states = keyed
+                .each_ref()
+                .map(|items| items.iter().find(|keyed_item| keyed_item.0 == *key).map(|keyed_item| keyed_item.1));
             self.below(member, states).value(self.found.is_some(), path)
         });
         let items = items.collect();

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Value};
 
-use super::{Level, Part};
+use super::{ComparedNode, Level};
 use crate::policy::{
     managed_fields::{
         Fields,
@@ -20,10 +20,10 @@ const MAX_COMBINATIONS: usize = 8;
 
 /// Matches the items of the manifest with the members of our entry and with the items of the object.
 pub(super) fn items<'a>(
-    list: &Part<'a>,
+    list: &ComparedNode<'a>,
     manifest: &'a [Value],
     object: &'a [Value],
-    pending: &mut Vec<Part<'a>>,
+    pending: &mut Vec<ComparedNode<'a>>,
 ) -> Result<(), Unproven> {
     let members = || member::all(list.fields);
     let (member, _) = members().next().ok_or(Unproven::Ownership)?;
@@ -110,45 +110,46 @@ impl<'a> Member<'a> {
 }
 
 /// The value of each key field; `None` for those that are left out.
-type Key = Vec<Option<String>>;
+type ListKeyValues = Vec<Option<String>>;
 
-fn key_of(item: &Map<String, Value>, names: &[&String]) -> Result<Key, Unproven> {
+fn key_of(item: &Map<String, Value>, names: &[&String]) -> Result<ListKeyValues, Unproven> {
     names.iter().map(|name| item.get(*name).map(scalar).transpose()).collect()
 }
 
 /// Returns the key without the fields that `like` leaves out.
-fn narrowed(key: &Key, like: &Key) -> Key {
+fn narrowed(key: &ListKeyValues, like: &ListKeyValues) -> ListKeyValues {
     key.iter().zip(like).map(|(field, like)| field.clone().filter(|_| like.is_some())).collect()
 }
 
 fn of_keyed<'a>(
-    list: &Part<'a>,
+    list: &ComparedNode<'a>,
     manifest: &'a [Value],
     members: &[Member<'a>],
     object: &'a [Value],
-    pending: &mut Vec<Part<'a>>,
+    pending: &mut Vec<ComparedNode<'a>>,
 ) -> Result<(), Unproven> {
     if members.len() != manifest.len() {
         return Err(Unproven::Ownership);
     }
     let names: Vec<&String> = members.first().map(|member| member.key.keys().collect()).unwrap_or_default();
-    let keys: Vec<Key> = members.iter().map(|member| whole(&member.key, &names)).collect::<Result<_, _>>()?;
+    let keys: Vec<ListKeyValues> = members.iter().map(|member| whole(&member.key, &names)).collect::<Result<_, _>>()?;
     if members.iter().any(|member| member.key.len() != names.len()) {
         return Err(Unproven::Form);
     }
     let of_item = |item: &Value| whole(item.as_object().ok_or(Unproven::Form)?, &names);
     let positions = positions(object.iter().map(of_item))?;
-    let mut by_key = Vec::<(Key, HashMap<Key, Vec<usize>>)>::new();
+    let mut by_key = Vec::<(ListKeyValues, HashMap<ListKeyValues, Vec<usize>>)>::new();
     let mut taken = vec![false; members.len()];
     let mut last = None;
     for item in manifest {
         let key = key_of(item.as_object().ok_or(Unproven::Form)?, &names)?;
-        let like = |known: &Key| known.iter().zip(&key).all(|(known, field)| known.is_some() == field.is_some());
+        let like =
+            |known: &ListKeyValues| known.iter().zip(&key).all(|(known, field)| known.is_some() == field.is_some());
         let at = match by_key.iter().position(|(known, _)| like(known)) {
             Some(at) => at,
             None if by_key.len() == MAX_COMBINATIONS => return Err(Unproven::Form),
             None => {
-                let mut found = HashMap::<Key, Vec<usize>>::new();
+                let mut found = HashMap::<ListKeyValues, Vec<usize>>::new();
                 for (ix, of_member) in keys.iter().enumerate() {
                     found.entry(narrowed(of_member, &key)).or_default().push(ix);
                 }
@@ -169,13 +170,13 @@ fn of_keyed<'a>(
         let fields = members[ix].fields;
         let others = below(&list.others, members[ix].name);
         let object = &object[position];
-        pending.push(Part { level: Level::Below, field: list.field, manifest: item, fields, others, object });
+        pending.push(ComparedNode { level: Level::Below, field: list.field, manifest: item, fields, others, object });
     }
     Ok(())
 }
 
 /// Returns the key of an item that has all key fields.
-fn whole(item: &Map<String, Value>, names: &[&String]) -> Result<Key, Unproven> {
+fn whole(item: &Map<String, Value>, names: &[&String]) -> Result<ListKeyValues, Unproven> {
     let key = key_of(item, names)?;
     if key.iter().all(Option::is_some) { Ok(key) } else { Err(Unproven::Form) }
 }

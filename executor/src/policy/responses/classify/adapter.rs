@@ -3,19 +3,19 @@
 use super::Verdict;
 use crate::{
     clients::adapter::Error,
-    plan::outcome::Patience,
+    plan::outcome::RetryPolicy,
     policy::responses::failure::{Failure, Reason},
 };
 
 /// A busy adapter has room again when its calls end, which may take minutes.
-const BUSY: Patience = super::patience(300, 1000);
+const BUSY: RetryPolicy = super::retry_policy(300, 1000);
 
 /// Returns the verdict on a call that was not made, or on which the adapter did not act.
 pub(crate) fn adapter_did_nothing(error: &Error) -> Verdict {
     let reason = match error {
         Error::Busy { .. } => {
             let failure = Failure::new(Reason::Throttled, error.to_string());
-            return Verdict::Again { failure, after: None, patience: BUSY, lost: false };
+            return Verdict::Again { failure, after: None, retry_policy: BUSY, lost: false };
         }
         Error::Unreachable { .. } => Reason::AdapterUnreachable,
         Error::TooLarge { .. } => Reason::TooLarge,
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn call_without_an_answer_leaves_the_result_open() {
+    fn call_without_a_response_leaves_the_result_open() {
         let address = "mesh:1".to_owned();
         let why = String::new();
         let verdict = |error| adapter_did_not_finish(&error, "nothing is there".into());

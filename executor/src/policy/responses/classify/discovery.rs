@@ -2,7 +2,7 @@
 
 use super::{OVERLOAD, Subject, UNKNOWN_KIND, Verdict};
 use crate::{
-    plan::outcome::Patience,
+    plan::outcome::RetryPolicy,
     policy::responses::failure::{Failure, Reason, capped},
 };
 
@@ -24,7 +24,7 @@ pub(crate) fn kind_unknown(subject: &Subject<'_>, near: Option<&str>, elsewhere:
     );
     match elsewhere {
         Some(_) => Verdict::Refused(failure),
-        None => Verdict::Again { failure, after: None, patience: kind_patience(subject), lost: false },
+        None => Verdict::Again { failure, after: None, retry_policy: kind_retry_policy(subject), lost: false },
     }
 }
 
@@ -42,10 +42,10 @@ pub(crate) fn discovery_failed(subject: &Subject<'_>, why: &str) -> Verdict {
         Reason::ApiUnavailable,
         format!("cannot discover the kinds of {api_version} on cluster {cluster}: {}", capped(why)),
     );
-    Verdict::Again { failure, after: None, patience: OVERLOAD, lost: false }
+    Verdict::Again { failure, after: None, retry_policy: OVERLOAD, lost: false }
 }
 
 /// Returns how long to wait for a kind that is not served.
-pub(super) fn kind_patience(subject: &Subject<'_>) -> Patience {
+pub(super) fn kind_retry_policy(subject: &Subject<'_>) -> RetryPolicy {
     if subject.kind_in_design { OVERLOAD } else { UNKNOWN_KIND }
 }

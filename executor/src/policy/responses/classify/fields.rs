@@ -1,6 +1,6 @@
 //! Fields that do not fit the schema of their kind. Server-side apply reports them with status 500, and only in its message.
 
-use crate::policy::responses::failure::Cause;
+use crate::policy::responses::failure::FailureCause;
 
 /// The API server's words for a field that the schema does not have.
 pub(crate) const UNKNOWN: &str = "field not declared in schema";
@@ -8,7 +8,7 @@ pub(crate) const UNKNOWN: &str = "field not declared in schema";
 /// Returns the fields that a message names; none if it is about something else. `text` is masked already.
 ///
 /// The message is `failed to create typed patch object (OBJECT): .PATH: WHAT`, or has `errors:` and one line per field.
-pub(super) fn causes(text: &str) -> Vec<Cause> {
+pub(super) fn causes(text: &str) -> Vec<FailureCause> {
     let rest = text.strip_prefix("failed to create typed patch object (").and_then(|rest| rest.split_once("): "));
     let Some((_, rest)) = rest else { return Vec::new() };
     let cause = |line: &str| {
@@ -16,7 +16,7 @@ pub(super) fn causes(text: &str) -> Vec<Cause> {
         // The name of an unknown field may itself contain the separator.
         let unknown = line.strip_suffix(UNKNOWN).and_then(|field| Some((field.strip_suffix(": ")?, UNKNOWN)));
         let (field, message) = unknown.or_else(|| line.split_once(": "))?;
-        Some(Cause { field: field.to_owned(), reason: "FieldValueInvalid".into(), message: message.to_owned() })
+        Some(FailureCause { field: field.to_owned(), reason: "FieldValueInvalid".into(), message: message.to_owned() })
     };
     let causes: Option<Vec<_>> = rest.strip_prefix("errors:\n").unwrap_or(rest).lines().map(cause).collect();
     let mut causes = causes.unwrap_or_default();
@@ -26,8 +26,8 @@ pub(super) fn causes(text: &str) -> Vec<Cause> {
 }
 
 /// Returns the message for an object with these fields. `what` names the object.
-pub(super) fn sentence(what: &str, causes: &[Cause]) -> String {
-    let each = causes.iter().map(|Cause { field, message, .. }| match message.as_str() {
+pub(super) fn sentence(what: &str, causes: &[FailureCause]) -> String {
+    let each = causes.iter().map(|FailureCause { field, message, .. }| match message.as_str() {
         UNKNOWN => format!("unknown field {field}"),
         _ => format!("{field}: {message}"),
     });

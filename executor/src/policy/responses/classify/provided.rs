@@ -77,7 +77,7 @@ pub(crate) fn in_light_of(provided: Provided<'_>, verdict: Verdict, subject: &Su
 
 /// Adjusts the verdict of a dry run. If something fails only because
 /// nothing was created before it, the result is unknown (D20).
-pub(crate) fn in_light_of_rehearsal(provided: Provided<'_>, verdict: Verdict, subject: &Subject<'_>) -> Verdict {
+pub(crate) fn in_light_of_dry_run(provided: Provided<'_>, verdict: Verdict, subject: &Subject<'_>) -> Verdict {
     let failure = verdict.failure().clone();
     let Some(Missed { by, what }) = missed(&provided, &verdict, subject) else {
         // A webhook with side effects reports that it does not support dry runs (case 83).
@@ -122,7 +122,7 @@ fn missed<'a>(provided: &Provided<'a>, verdict: &Verdict, subject: &Subject<'_>)
             Missed { by: provided.namespace, what: format!("namespace {namespace} is created by") }
         }
         // The API server's message names the missing object.
-        Reason::NotFound => match provided.referred.iter().find(|it| it.is_missed(&failure.message)) {
+        Reason::NotFound => match provided.referred.iter().find(|referred| referred.is_missed(&failure.message)) {
             Some(Referred { kind, name, by }) => Missed { by: Some(*by), what: format!("{kind} {name} is created by") },
             None => Missed { by: None, what: String::new() },
         },
@@ -149,15 +149,15 @@ mod tests {
     #[test]
     fn nothing_is_waited_for_that_will_not_come() {
         let unknown = || kind_unknown(&Subject { kind_in_design: true, ..subject() }, None, None);
-        let judged = |state, rehearses| {
+        let judged = |state, is_dry_run| {
             let kind = Some(Provider { component: "definition", state });
             let provided = Provided { kind, ..Provided::default() };
-            let light = if rehearses { in_light_of_rehearsal } else { in_light_of };
+            let light = if is_dry_run { in_light_of_dry_run } else { in_light_of };
             light(provided, unknown(), &subject())
         };
         let adapter = Provided { adapter: true, ..Provided::default() };
-        assert!(matches!(in_light_of_rehearsal(adapter, unknown(), &subject()), Verdict::Unknown(_)));
-        assert_refused(&in_light_of_rehearsal(Provided::default(), unknown(), &subject()), Reason::KindUnknown);
+        assert!(matches!(in_light_of_dry_run(adapter, unknown(), &subject()), Verdict::Unknown(_)));
+        assert_refused(&in_light_of_dry_run(Provided::default(), unknown(), &subject()), Reason::KindUnknown);
         assert_again(&judged(ProviderState::Sound, false), Reason::KindUnknown, false);
         for state in [ProviderState::Failed, ProviderState::Missing] {
             let verdict = judged(state, false);
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn dry_run_does_not_fail_for_what_the_run_itself_would_provide() {
         let judged = |provided, reason| {
-            in_light_of_rehearsal(provided, Verdict::Refused(Failure::new(reason, "missing")), &subject())
+            in_light_of_dry_run(provided, Verdict::Refused(Failure::new(reason, "missing")), &subject())
         };
         let creates = Provided { creates_namespaces: true, ..Provided::default() };
         let chart = Provided { chart: true, ..Provided::default() };

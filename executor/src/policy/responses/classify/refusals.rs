@@ -53,7 +53,7 @@ fn every_refusal_has_its_reason() {
 #[test]
 fn field_that_does_not_fit_the_schema_is_named_instead_of_the_status() {
     let of_fields: Vec<_> =
-        refusals().into_iter().filter(|it| it.status.to_string().contains("typed patch object")).collect();
+        refusals().into_iter().filter(|refusal| refusal.status.to_string().contains("typed patch object")).collect();
     assert!(of_fields.len() > 15);
     for refusal in of_fields {
         let verdict = refusal.verdict();

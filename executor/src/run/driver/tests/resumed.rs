@@ -67,27 +67,27 @@ impl Actions for Logged {
         self.scripted.clone().prepare(step, target, stop).await
     }
 
-    async fn attempt(self: Arc<Self>, order: Order) -> Attempt {
+    async fn attempt(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         if self.scripted.plan.rolls_back() {
-            let unit = checkpoint::Unit::new(order.step, order.target);
-            let former = || Checkpoint::Former(checkpoint::Former { unit, ..Default::default() });
+            let unit = checkpoint::CheckpointUnit::new(order.step, order.target);
+            let former = || Checkpoint::Former(checkpoint::SnapshotCheckpoint { unit, ..Default::default() });
             Recorder(Some(self.log.clone())).commit(former).await.unwrap();
         }
         self.log.push(Act::Write(self.object(order.step, order.target)));
         self.scripted.clone().attempt(order).await
     }
 
-    async fn roll_back(self: Arc<Self>, order: Order) -> Attempt {
+    async fn roll_back(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         self.log.push(Act::Revert(self.object(order.step, order.target)));
         self.scripted.clone().roll_back(order).await
     }
 
-    async fn clear_up(self: Arc<Self>, _: Progress) -> Needs {
+    async fn clear_up(self: Arc<Self>, _: ProgressReporter) -> Needs {
         Vec::new()
     }
 
-    async fn left_overs(self: Arc<Self>, _: v1::Verdict, _: CancellationToken) -> Search {
-        Search::default()
+    async fn left_overs(self: Arc<Self>, _: v1::Verdict, _: CancellationToken) -> LeftOverResults {
+        LeftOverResults::default()
     }
 }
 
@@ -107,14 +107,16 @@ struct Case {
 impl Case {
     fn plan(&self) -> Arc<Plan> {
         let line = |(ix, (bits, _)): (usize, &(u8, _))| {
-            let earlier: Vec<_> = (0..ix).filter(|it| bits >> it & 1 == 1).map(|it| it.to_string()).collect();
+            let earlier: Vec<_> = (0..ix).filter(|step| bits >> step & 1 == 1).map(|step| step.to_string()).collect();
             format!("{ix} -> {}", earlier.join(","))
         };
         let mut plan = plan(&self.steps.iter().enumerate().map(line).collect::<Vec<_>>().join(";"));
         if self.with_chart < self.steps.len() {
             plan = with_chart(plan, &self.with_chart.to_string(), "https://x");
         }
-        with_options(plan, |it| (it.on_failure, it.require_ready) = (self.on_failure, self.require_ready))
+        with_options(plan, |options| {
+            (options.on_failure, options.require_ready) = (self.on_failure, self.require_ready)
+        })
     }
 
     fn script(&self) -> Script {
@@ -160,8 +162,9 @@ fn earlier(plan: &Plan, acts: &[Act]) -> ResumeState {
     let encoded = |(event, sequence): (&Entry, u64)| {
         Encoded::from(&v1::ExecuteResponse { sequence, time: None, event: Some(event.clone()) })
     };
-    let checkpoints =
-        acts.iter().filter_map(|it| if let Act::Checkpoint(it, _) = it { Some(it.clone()) } else { None });
+    let checkpoints = acts
+        .iter()
+        .filter_map(|act| if let Act::Checkpoint(checkpoint, _) = act { Some(checkpoint.clone()) } else { None });
     resume::load(plan, &events(acts).zip(1..).map(encoded).collect::<Vec<_>>(), &checkpoints.collect::<Vec<_>>())
         .unwrap()
 }
@@ -174,12 +177,12 @@ enum Owner {
 }
 
 /// Lets an owner take the run to its end, and returns `past` with all that it did.
-async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
+async fn own(case: &Case, owner: Owner, earlier_acts: &[Act]) -> Vec<Act> {
     let plan = case.plan();
     let journal = Journal::new(Budget::new(0).share(0));
-    events(past).for_each(|event| journal.append(event.clone()));
+    events(earlier_acts).for_each(|event| journal.append(event.clone()));
     let known = journal.last_sequence();
-    let earlier = if owner == Owner::First { ResumeState::default() } else { earlier(&plan, past) };
+    let earlier = if owner == Owner::First { ResumeState::default() } else { earlier(&plan, earlier_acts) };
     let log = Arc::new(Log { journal: journal.clone(), acts: Mutex::default() });
     let ids = RunIds { run_id: "run".into(), trace_id: String::new() };
     if owner == Owner::Concludes {
@@ -195,7 +198,7 @@ async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
             (_, None) => {}
         }
         let scripted = Arc::new(Scripted { plan: plan.clone(), script: case.script(), started: Mutex::default() });
-        let mut account = Account::new(plan.clone(), ids, journal.clone(), Arc::new(earlier));
+        let mut account = RunReport::new(plan.clone(), ids, journal.clone(), Arc::new(earlier));
         account.recorder = Recorder(Some(log.clone()));
         let limits = plan.clusters.iter().map(|_| Limit::Fixed(case.bound)).collect();
         let actions = Arc::new(Logged { scripted, log: log.clone() });
@@ -205,12 +208,12 @@ async fn own(case: &Case, owner: Owner, past: &[Act]) -> Vec<Act> {
     let mut acts = Vec::new();
     let mut reader = journal.read_all();
     while let Some(events) = reader.next().await {
-        let new = events.iter().map(|it| it.message().unwrap()).filter(|it| it.sequence > known);
-        acts.extend(new.map(|it| (it.sequence, Act::Event(it.event.unwrap()))));
+        let new = events.iter().map(|event| event.message().unwrap()).filter(|response| response.sequence > known);
+        acts.extend(new.map(|response| (response.sequence, Act::Event(response.event.unwrap()))));
     }
     acts.append(&mut log.acts.lock().unwrap());
     acts.sort_by_key(|(sequence, _)| *sequence);
-    past.iter().cloned().chain(acts.into_iter().map(|(_, act)| act)).collect()
+    earlier_acts.iter().cloned().chain(acts.into_iter().map(|(_, act)| act)).collect()
 }
 
 fn object_of(result: &v1::TargetResult) -> Object {
@@ -241,17 +244,25 @@ fn checked(acts: &[Act]) -> v1::RunSummary {
     for act in acts {
         assert!(summary.is_none(), "nothing follows the summary");
         match act {
-            Act::Event(Entry::StepStarted(it)) => assert!(seen.insert((it.step_id.clone(), 0)), "{it:?}"),
-            Act::Event(Entry::TargetResult(it)) => {
-                assert!(seen.contains(&(it.step_id.clone(), 0)) && !seen.contains(&(it.step_id.clone(), 1)), "{it:?}");
-                assert!(ended.insert(object_of(it), it.clone()).is_none(), "{it:?}");
+            Act::Event(Entry::StepStarted(started)) => {
+                assert!(seen.insert((started.step_id.clone(), 0)), "{started:?}")
             }
-            Act::Event(Entry::StepResult(it)) => {
-                assert!(seen.insert((it.step_id.clone(), if it.rolled_back.is_empty() { 1 } else { 2 })), "{it:?}");
-                assert!(it.targets.iter().all(|target| ended[&object_of(target)] == *target), "{it:?}");
-                outcomes.insert(it.step_id.clone(), it.outcome());
+            Act::Event(Entry::TargetResult(result)) => {
+                assert!(
+                    seen.contains(&(result.step_id.clone(), 0)) && !seen.contains(&(result.step_id.clone(), 1)),
+                    "{result:?}"
+                );
+                assert!(ended.insert(object_of(result), result.clone()).is_none(), "{result:?}");
             }
-            Act::Event(Entry::Summary(it)) => summary = Some(it.clone()),
+            Act::Event(Entry::StepResult(result)) => {
+                assert!(
+                    seen.insert((result.step_id.clone(), if result.rolled_back.is_empty() { 1 } else { 2 })),
+                    "{result:?}"
+                );
+                assert!(result.targets.iter().all(|target| ended[&object_of(target)] == *target), "{result:?}");
+                outcomes.insert(result.step_id.clone(), result.outcome());
+            }
+            Act::Event(Entry::Summary(run_summary)) => summary = Some(run_summary.clone()),
             Act::Write(object) => assert!(!ended.contains_key(object) && !is_reverting, "{object:?} is written late"),
             Act::Revert(_) => is_reverting = true,
             Act::Event(_) | Act::Checkpoint(..) | Act::Install(_) => {}
@@ -260,7 +271,10 @@ fn checked(acts: &[Act]) -> v1::RunSummary {
     for act in acts {
         if let Act::Write(object) = act {
             let outcome = ended.get(object).map(v1::TargetResult::outcome);
-            assert!(outcome.is_some_and(|it| it != Outcome::Cancelled), "{object:?} was written, and is {outcome:?}");
+            assert!(
+                outcome.is_some_and(|outcome| outcome != Outcome::Cancelled),
+                "{object:?} was written, and is {outcome:?}"
+            );
         }
     }
     let summary = summary.expect("a run ends with a summary");
@@ -274,12 +288,12 @@ fn checked(acts: &[Act]) -> v1::RunSummary {
 }
 
 /// Checks a run that was continued after `past` against the `undisturbed` one.
-fn check_continued(case: &Case, undisturbed: &[Act], past: &[Act], acts: &[Act]) {
+fn check_continued(case: &Case, undisturbed: &[Act], earlier_acts: &[Act], acts: &[Act]) {
     let plan = case.plan();
     let wanted = checked(undisturbed);
     let summary = checked(acts);
-    let earlier = earlier(&plan, past);
-    for act in &acts[past.len()..] {
+    let earlier = earlier(&plan, earlier_acts);
+    for act in &acts[earlier_acts.len()..] {
         match act {
             Act::Write(object) => assert!(earlier.stopped.is_none(), "{object:?} is written after a cancel"),
             Act::Install((name, cluster)) => {
@@ -299,10 +313,12 @@ fn check_continued(case: &Case, undisturbed: &[Act], past: &[Act], acts: &[Act])
     // Otherwise the timing decides what begins before a stop.
     let is_determined =
         case.cancel_after.is_none() && (!plan.stops_on_failure() || wanted.verdict() == RunVerdict::Succeeded);
-    if is_determined || (earlier.rolling_back.is_some() && !events(past).any(|it| matches!(it, Entry::RunResumed(_)))) {
-        let rows = |it: &v1::RunSummary| {
-            let row = |it: &v1::SummaryRow| (it.outcome(), it.fulfilled_by.clone(), it.prerequisites.clone());
-            (it.verdict(), it.cancelled_by(), it.rows.iter().map(row).collect::<Vec<_>>())
+    if is_determined
+        || (earlier.rolling_back.is_some() && !events(earlier_acts).any(|event| matches!(event, Entry::RunResumed(_))))
+    {
+        let rows = |summary: &v1::RunSummary| {
+            let row = |row: &v1::SummaryRow| (row.outcome(), row.fulfilled_by.clone(), row.prerequisites.clone());
+            (summary.verdict(), summary.cancelled_by(), summary.rows.iter().map(row).collect::<Vec<_>>())
         };
         assert_eq!((rows(&summary), written(acts)), (rows(&wanted), written(undisturbed)));
     }
@@ -312,27 +328,33 @@ async fn check_every_cut(case: &Case, second: prop::sample::Index) {
     let undisturbed = own(case, Owner::First, &[]).await;
     // The summary is committed together with the end of the run.
     for cut in 0..undisturbed.len() {
-        let past = crashed(&undisturbed, cut);
-        let continued = own(case, Owner::Continues, &past).await;
-        check_continued(case, &undisturbed, &past, &continued);
+        let earlier_acts = crashed(&undisturbed, cut);
+        let continued = own(case, Owner::Continues, &earlier_acts).await;
+        check_continued(case, &undisturbed, &earlier_acts, &continued);
 
-        let again = crashed(&continued, past.len() + 1 + second.index(continued.len() - past.len() - 1));
+        let again =
+            crashed(&continued, earlier_acts.len() + 1 + second.index(continued.len() - earlier_acts.len() - 1));
         check_continued(case, &undisturbed, &again, &own(case, Owner::Continues, &again).await);
 
-        for past in [&past, &again] {
-            let concluded = own(case, Owner::Concludes, past).await;
+        for earlier_acts in [&earlier_acts, &again] {
+            let concluded = own(case, Owner::Concludes, earlier_acts).await;
             let summary = checked(&concluded);
             assert_eq!(summary.warnings[0], "its executor is gone");
             let is_lost = summary.cancelled_by() == v1::CancelledBy::ExecutorLost;
             assert!(is_lost || !summary.counts.contains_key("indeterminate"), "{summary:?}");
             let name = case.with_chart.to_string();
-            let is_reported = |event: &Entry| matches!(event, Entry::StepResult(it) if it.component.as_ref().is_some_and(|it| it.name == name));
-            let has_installed = past.iter().any(|act| matches!(act, Act::Install(_)));
-            if has_installed && earlier(&case.plan(), past).charts.is_empty() && !events(past).any(is_reported) {
+            let is_reported = |event: &Entry| matches!(event, Entry::StepResult(result) if result.component.as_ref().is_some_and(|component| component.name == name));
+            let has_installed = earlier_acts.iter().any(|act| matches!(act, Act::Install(_)));
+            if has_installed
+                && earlier(&case.plan(), earlier_acts).charts.is_empty()
+                && !events(earlier_acts).any(is_reported)
+            {
                 assert!(summary.warnings[1].contains(&format!("the charts of {name};")), "{summary:?}");
             }
-            if earlier(&case.plan(), past).must_roll_back(&case.plan()) && !written(past).is_empty() {
-                assert!(is_lost && summary.warnings.iter().any(|it| it.contains("rollback was not finished")));
+            if earlier(&case.plan(), earlier_acts).must_roll_back(&case.plan()) && !written(earlier_acts).is_empty() {
+                assert!(
+                    is_lost && summary.warnings.iter().any(|warning| warning.contains("rollback was not finished"))
+                );
             }
         }
     }

@@ -5,21 +5,21 @@ use std::{collections::HashSet, time::Duration};
 use switchyard_proto::v1::{self, execute_response::Event};
 use tokio::time::Instant;
 
-use super::{Account, Finished, Open, RunIds};
+use super::{Finished, RunIds, RunReport, RunningStep};
 use crate::{
-    actions::Need,
+    actions::PrerequisiteOutcome,
     plan::{
         outcome::UnitOutcome,
         target::{StepIx, Target},
     },
     policy::{
         responses::failure::Failure,
-        resume::{Ended, checkpoint},
+        resume::{FinishedUnit, checkpoint},
     },
     run::{
         journal::{Journal, fit::listed},
-        report::left_overs::is_unmarked,
-        schedule::Ending,
+        report::left_overs::is_ownership_removed,
+        schedule::StepOutcome,
         verdict::Counts,
     },
 };
@@ -35,7 +35,7 @@ pub(crate) fn without_rows(ids: RunIds, journal: &Journal, reason: &str, verdict
     finished
 }
 
-impl Account {
+impl RunReport {
     /// Opens the steps that earlier owners have begun, with the results for their charts.
     pub(crate) fn steps_recorded(&mut self) {
         let earlier = self.earlier.clone();
@@ -46,10 +46,11 @@ impl Account {
                 true => tracing::Span::none(),
                 false => self.spans.of_step(&self.plan.steps[step]),
             };
-            self.open.insert(step, Open::new(began, span));
+            self.open.insert(step, RunningStep::new(began, span));
         }
         for (&(step, _), results) in &earlier.charts {
-            let needs: Vec<_> = results.iter().filter_map(|it| Need::recorded(&self.plan, it)).collect();
+            let needs: Vec<_> =
+                results.iter().filter_map(|result| PrerequisiteOutcome::recorded(&self.plan, result)).collect();
             self.began(step);
             self.opened(step).needs.extend(needs);
         }
@@ -59,7 +60,7 @@ impl Account {
         self.cancel(stopped.by(), stopped.reason.clone());
     }
 
-    pub(crate) fn unit_recorded(&mut self, unit: &Ended) {
+    pub(crate) fn unit_recorded(&mut self, unit: &FinishedUnit) {
         let (step, target) = unit.at;
         let own = unit.own();
         self.began(step);
@@ -67,7 +68,7 @@ impl Account {
             self.first_writer(step, target, &object.uid);
         }
         for kept in unit.results.iter().flat_map(|(_, result)| &result.kept) {
-            self.left_overs.count_kept(kept, !own.shared_with.is_empty() || is_unmarked(kept));
+            self.left_overs.count_kept(kept, !own.shared_with.is_empty() || is_ownership_removed(kept));
         }
         self.add_results(step, target, unit.outcome, unit.results.clone(), unit.sent);
     }
@@ -80,7 +81,7 @@ impl Account {
         self.causes.lost = Some(reason.to_owned());
         left_overs.warnings.push(reason.to_owned());
         let names: Vec<_> =
-            earlier.with_charts_in_doubt(plan).map(|it| plan.steps[it].component.name.clone()).collect();
+            earlier.with_indeterminate_charts(plan).map(|step| plan.steps[step].component.name.clone()).collect();
         if !names.is_empty() {
             let names = listed(&names, 10).join(", ");
             let warning =
@@ -95,7 +96,7 @@ impl Account {
 
     /// Reports whether every step has ended, and no result is in doubt.
     pub(crate) fn has_all_results(&self) -> bool {
-        self.ended.iter().all(Option::is_some) && !self.has_doubted
+        self.ended.iter().all(Option::is_some) && !self.has_indeterminate_unit
     }
 
     /// Reports the rollback of a run that is not continued, for `reason`. Returns whether the rollback was finished.
@@ -103,7 +104,7 @@ impl Account {
         self.rolls_back(failed);
         let has_rest = self.rollback.break_off(reason);
         for step in self.plan.steps.keys().rev() {
-            self.step_reverted(step, Ending::Succeeded, &[]);
+            self.step_reverted(step, StepOutcome::Succeeded, &[]);
         }
         if has_rest {
             self.left_overs.warnings.push("the rollback was not finished, so changes of the run may remain".into());
@@ -119,19 +120,19 @@ impl Account {
     /// Reports the left-overs that an earlier owner was about to delete, and that no search has found since. `is_proven` states
     /// whether a search would have found them.
     pub(crate) fn pruned_earlier(&mut self, is_proven: bool) {
-        let doubt = (!is_proven).then(|| self.causes.doubt("deleted"));
-        self.left_overs.pruned_earlier(&self.earlier.pruning, doubt, &self.journal);
+        let indeterminate_failure = (!is_proven).then(|| self.causes.indeterminate("deleted"));
+        self.left_overs.pruned_earlier(&self.earlier.pruning, indeterminate_failure, &self.journal);
     }
 
     /// Returns the failure for a unit that this owner has not attempted, if an earlier one may have written it.
-    pub(super) fn doubt_about(&self, step: StepIx, target: Target) -> Option<Failure> {
+    pub(super) fn indeterminate_failure(&self, step: StepIx, target: Target) -> Option<Failure> {
         let did = if self.plan.undeploys() { "removed" } else { "applied" };
-        self.earlier.in_doubt.contains(&(step, target)).then(|| self.causes.doubt(did))
+        self.earlier.indeterminate.contains(&(step, target)).then(|| self.causes.indeterminate(did))
     }
 
     /// Ends the units of a cancelled step that have no result yet, if one of them may have been written.
-    pub(super) fn end_units_in_doubt(&mut self, step: StepIx) {
-        if !self.is_in_doubt(step) {
+    pub(super) fn end_indeterminate_units(&mut self, step: StepIx) {
+        if !self.is_indeterminate(step) {
             return;
         }
         self.began(step);
@@ -143,9 +144,9 @@ impl Account {
         }
     }
 
-    pub(super) fn is_in_doubt(&self, step: StepIx) -> bool {
-        let in_doubt = &self.earlier.in_doubt;
-        !in_doubt.is_empty()
-            && self.plan.targets(&self.plan.steps[step]).iter().any(|it| in_doubt.contains(&(step, *it)))
+    pub(super) fn is_indeterminate(&self, step: StepIx) -> bool {
+        let indeterminate = &self.earlier.indeterminate;
+        !indeterminate.is_empty()
+            && self.plan.targets(&self.plan.steps[step]).iter().any(|target| indeterminate.contains(&(step, *target)))
     }
 }

@@ -4,7 +4,8 @@ use proptest::{sample::Index, test_runner::RngSeed};
 
 use super::*;
 
-const PHASES: [Phase; 4] = [Phase::Custom, Phase::Main, Phase::Used, Phase::Containers];
+const PHASES: [DeletionPhase; 4] =
+    [DeletionPhase::Custom, DeletionPhase::Main, DeletionPhase::Used, DeletionPhase::Containers];
 
 fn user(targets: &[Target], uses: &[u32]) -> Node {
     Node { uses: uses.iter().copied().map(StepIx).collect(), ..node(targets, &[], &[]) }
@@ -14,27 +15,27 @@ fn user(targets: &[Target], uses: &[u32]) -> Node {
 fn user_starts_once_its_object_is_written_everywhere_and_is_withheld_if_that_is_refused() {
     let now = Instant::now();
     let nodes = [node(&[EAST, WEST], &[], &[]), user(&[EAST, WEST], &[0])];
-    let written = |target| Event::Written { step: StepIx(0), target };
+    let written = |target| ScheduleEvent::Written { step: StepIx(0), target };
     let begun = || {
         let mut schedule = schedule(&nodes, 8);
-        assert_eq!(started(&schedule.handle(Event::Begin, now)), [(0, 0), (0, 1)]);
+        assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(0, 0), (0, 1)]);
         assert_eq!(started(&schedule.handle(written(EAST), now)), []);
         schedule
     };
     assert_eq!(started(&begun().handle(written(WEST), now)), [(1, 0), (1, 1)]);
-    assert_eq!(started(&begun().handle(end(0, WEST, End::NotReady), now)), [(1, 0), (1, 1)]);
-    let withheld = Ending::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
-    assert_eq!(settled(&begun().handle(end(0, WEST, End::Failed), now)), [(1, withheld)]);
+    assert_eq!(started(&begun().handle(end(0, WEST, AttemptOutcome::NotReady), now)), [(1, 0), (1, 1)]);
+    let withheld = StepOutcome::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
+    assert_eq!(settled(&begun().handle(end(0, WEST, AttemptOutcome::Failed), now)), [(1, withheld)]);
 }
 
 #[test]
-fn cluster_is_reverted_while_another_one_does_not_answer() {
+fn cluster_is_reverted_while_another_one_does_not_respond() {
     let now = Instant::now();
     let nodes = [node(&[EAST, WEST], &[], &[]), user(&[EAST, WEST], &[0])];
     let mut schedule = Schedule::inverse(&nodes, &both((8, TIMEOUT)));
-    assert_eq!(started(&schedule.handle(Event::Begin, now)), [(1, 0), (1, 1)]);
-    assert_eq!(started(&schedule.handle(end(1, EAST, End::Succeeded), now)), [(0, 0)]);
-    let commands = schedule.handle(end(1, WEST, End::Indeterminate), now);
+    assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(1, 0), (1, 1)]);
+    assert_eq!(started(&schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now)), [(0, 0)]);
+    let commands = schedule.handle(end(1, WEST, AttemptOutcome::Indeterminate), now);
     assert!(commands.contains(&Command::Keep { step: StepIx(0), target: WEST, by: StepIx(1) }), "{commands:?}");
 }
 
@@ -47,8 +48,8 @@ fn nodes() -> impl Strategy<Value = Vec<Node>> {
     let step = (prop::collection::btree_set(0..2_u16, 1..=2), edges, prop::option::of(0..PHASES.len()));
     prop::collection::vec(step, 1..16).prop_map(|steps| {
         let node = |(ix, (clusters, edges, phase)): (usize, Drawn)| {
-            let targets = clusters.into_iter().map(|it| Target::Cluster(ClusterIx(it))).collect();
-            let mut node = Node { targets, phase: phase.map(|it| PHASES[it]), ..Node::default() };
+            let targets = clusters.into_iter().map(|cluster| Target::Cluster(ClusterIx(cluster))).collect();
+            let mut node = Node { targets, phase: phase.map(|position| PHASES[position]), ..Node::default() };
             let edges = edges.into_iter().filter(|_| ix > 0).map(|(earlier, kind)| (earlier.index(ix), kind));
             for (earlier, kind) in edges.collect::<BTreeMap<_, _>>() {
                 [&mut node.depends_on, &mut node.uses, &mut node.runs_after, &mut node.after_write][kind]
@@ -74,14 +75,14 @@ proptest! {
         let now = Instant::now();
         let lanes = both((2, TIMEOUT));
         let mut schedule =
-            if is_inverse { Schedule::inverse(&nodes, &lanes) } else { Schedule::new(Mode::Execute, &nodes, &lanes) };
+            if is_inverse { Schedule::inverse(&nodes, &lanes) } else { Schedule::new(RunMode::Execute, &nodes, &lanes) };
         let edges = |node: &Node| [&node.depends_on[..], &node.uses, &node.runs_after, &node.after_write].concat();
-        let is_free = |step: usize| edges(&nodes[step]).is_empty() && !nodes.iter().any(|it| edges(it).contains(&step.into()));
+        let is_free = |step: usize| edges(&nodes[step]).is_empty() && !nodes.iter().any(|node| edges(node).contains(&step.into()));
         let mut running = Vec::new();
         let mut written = BTreeSet::new();
         let mut ended = BTreeSet::new();
-        let mut event = Event::Begin;
-        'run: for choice in fate.iter().map(|it| usize::from(*it)).cycle() {
+        let mut event = ScheduleEvent::Begin;
+        'run: for choice in fate.iter().map(|byte| usize::from(*byte)).cycle() {
             for command in schedule.handle(event, now) {
                 match command {
                     Command::Start { step, target, .. } => {
@@ -90,7 +91,7 @@ proptest! {
                             prop_assert!(nodes[usize::from(used)].targets.iter().all(|at| written.contains(&(used, *at))));
                         }
                         let here = |step: StepIx| nodes[usize::from(step)].targets.contains(&target);
-                        for &earlier in node.after_write.iter().filter(|it| !is_inverse && here(**it)) {
+                        for &earlier in node.after_write.iter().filter(|earlier| !is_inverse && here(**earlier)) {
                             prop_assert!(written.contains(&(earlier, target)) || ended.contains(&(earlier, target)));
                         }
                         for (ix, other) in nodes.iter().enumerate().filter(|(ix, _)| here((*ix).into())) {
@@ -110,19 +111,19 @@ proptest! {
             let at = choice % running.len();
             let (step, target) = running[at];
             if choice % 3 == 0 && written.insert((step, target)) {
-                event = Event::Written { step, target };
+                event = ScheduleEvent::Written { step, target };
                 continue;
             }
             running.remove(at);
             let end = match choice % 7 {
-                0 if !written.contains(&(step, target)) => End::Failed,
-                1 => End::NotReady,
-                _ => End::Succeeded,
+                0 if !written.contains(&(step, target)) => AttemptOutcome::Failed,
+                1 => AttemptOutcome::NotReady,
+                _ => AttemptOutcome::Succeeded,
             };
-            if !matches!(end, End::Failed) {
+            if !matches!(end, AttemptOutcome::Failed) {
                 written.insert((step, target));
             }
-            event = Event::Ended { step, target, end };
+            event = ScheduleEvent::Ended { step, target, end };
         }
     }
 }

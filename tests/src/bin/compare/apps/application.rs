@@ -34,7 +34,7 @@ impl Application {
                 all.push(Self::read(name, std::path::absolute(path)?)?);
             }
         }
-        if let Some(name) = names.iter().find(|name| !all.iter().any(|it| it.name == **name)) {
+        if let Some(name) = names.iter().find(|name| !all.iter().any(|application| application.name == **name)) {
             bail!("{} has no application `{name}`", folder.display());
         }
         ensure!(!all.is_empty(), "{} has no folder and no .yaml, .yml or .json file", folder.display());
@@ -113,7 +113,8 @@ fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut paths: Vec<PathBuf> = paths.with_context(|| format!("failed to read {}", folder.display()))?;
     paths.retain(|path| {
         let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        let is_manifest = path.extension().is_some_and(|it| ["yaml", "yml", "json"].iter().any(|known| it == *known));
+        let is_manifest =
+            path.extension().is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension == *known));
         !is_hidden && (is_manifest || path.is_dir())
     });
     paths.sort();

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_answer_about_the_object_as_it_was_seen_proves_that_it_is_gone() {
+    fn only_a_response_about_the_object_as_it_was_seen_proves_that_it_is_gone() {
         let marked = || After::Marked { version: "11".into() };
         let cases = [
             // ConfigMaps, Deployments and most other kinds.

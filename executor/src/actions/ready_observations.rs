@@ -22,10 +22,10 @@ const TO_REPORT_A_CRASH: Duration = Duration::from_secs(2);
 
 /// The objects that were waited for, and whose readiness can still change.
 #[derive(Default)]
-pub(super) struct Sightings(Mutex<BTreeMap<ClusterIx, BTreeMap<StepIx, Sighting>>>);
+pub(super) struct ReadyObservations(Mutex<BTreeMap<ClusterIx, BTreeMap<StepIx, ReadyObservation>>>);
 
 #[derive(Clone, Copy)]
-pub(super) struct Sighting {
+pub(super) struct ReadyObservation {
     pub(super) ready: Instant,
     /// When the run has changed the object; `None` if it has not.
     pub(super) changed: Option<Instant>,
@@ -35,10 +35,10 @@ pub(super) struct Sighting {
     pub(super) is_reported: bool,
 }
 
-impl Sightings {
+impl ReadyObservations {
     /// Returns those of a run's earlier owners.
     pub(super) fn recorded(earlier: &ResumeState) -> Self {
-        let sightings = Self::default();
+        let observations = Self::default();
         let began = Instant::now().checked_sub(earlier.age(SystemTime::now()).max(ONE_MOMENT));
         let began = began.unwrap_or_else(Instant::now);
         for unit in &earlier.units {
@@ -48,23 +48,28 @@ impl Sightings {
                 // The record does not say when it was ready, so only restarts from now on count as crashes.
                 let is_changed = result.change() != Change::Unchanged;
                 let ready = if is_changed { Instant::now() } else { began };
-                sightings.note(
+                observations.note(
                     (step, cluster),
-                    Sighting { ready, changed: is_changed.then_some(began), lacks_probe: false, is_reported: false },
+                    ReadyObservation {
+                        ready,
+                        changed: is_changed.then_some(began),
+                        lacks_probe: false,
+                        is_reported: false,
+                    },
                 );
             }
         }
-        earlier.relapses.iter().for_each(|(unit, _)| sightings.reported(*unit));
-        sightings
+        earlier.readiness_losses.iter().for_each(|(unit, _)| observations.reported(*unit));
+        observations
     }
 
-    pub(super) fn note(&self, (step, cluster): (StepIx, ClusterIx), sighting: Sighting) {
-        self.all().entry(cluster).or_default().insert(step, sighting);
+    pub(super) fn note(&self, (step, cluster): (StepIx, ClusterIx), observation: ReadyObservation) {
+        self.all().entry(cluster).or_default().insert(step, observation);
     }
 
     /// Notes that an object has been reported as no longer ready.
     pub(super) fn reported(&self, (step, cluster): (StepIx, ClusterIx)) {
-        self.all().entry(cluster).or_default().entry(step).and_modify(|sighting| sighting.is_reported = true);
+        self.all().entry(cluster).or_default().entry(step).and_modify(|observation| observation.is_reported = true);
     }
 
     /// Forgets an object that is being reverted.
@@ -73,18 +78,19 @@ impl Sightings {
     }
 
     /// Returns the objects to look at on a cluster.
-    pub(super) fn on(&self, cluster: ClusterIx, is_rolled_back: bool) -> BTreeMap<StepIx, Sighting> {
-        let mut sightings = self.all().get(&cluster).cloned().unwrap_or_default();
-        sightings.retain(|_, sighting| !sighting.is_reported || (is_rolled_back && sighting.changed.is_none()));
-        sightings
+    pub(super) fn on(&self, cluster: ClusterIx, is_rolled_back: bool) -> BTreeMap<StepIx, ReadyObservation> {
+        let mut observations = self.all().get(&cluster).cloned().unwrap_or_default();
+        observations
+            .retain(|_, observation| !observation.is_reported || (is_rolled_back && observation.changed.is_none()));
+        observations
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<ClusterIx, BTreeMap<StepIx, Sighting>>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<ClusterIx, BTreeMap<StepIx, ReadyObservation>>> {
         self.0.lock().expect("nothing panics while it holds the lock")
     }
 }
 
-impl Sighting {
+impl ReadyObservation {
     /// Returns the earliest time at which a look tells more than the wait did.
     pub(super) fn due(&self) -> Instant {
         if self.changed.is_some() && self.lacks_probe { self.ready + TO_REPORT_A_CRASH } else { self.ready }

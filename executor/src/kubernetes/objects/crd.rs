@@ -11,15 +11,15 @@ use tokio_util::sync::CancellationToken;
 use super::Cluster;
 use crate::{
     backoff::Backoff,
-    kubernetes::client::{Target, discovery},
+    kubernetes::client::{RequestTarget, discovery},
     mask::Unmasked,
     policy::responses::{
-        classify::{Unanswered, Verdict},
+        classify::{NoResponse, Verdict},
         failure::{Failure, Reason},
     },
     wire::{
         Condition,
-        definition::{New as Definition, NewSpec},
+        crd::{New as Definition, NewSpec},
     },
 };
 
@@ -38,7 +38,8 @@ impl Definition {
         let reasons = self.condition("Established", "False").into_iter();
         let reasons = reasons.chain(self.condition("NonStructuralSchema", "True"));
         let reasons = reasons.filter(|condition| !condition.message.is(""));
-        let reasons: Vec<_> = reasons.map(|it| format!("{}: {}", render(&it.reason), render(&it.message))).collect();
+        let reasons: Vec<_> =
+            reasons.map(|condition| format!("{}: {}", render(&condition.reason), render(&condition.message))).collect();
         match reasons.is_empty() {
             true => "it is not established".into(),
             false => format!("it is not established ({})", reasons.join("; ")),
@@ -96,13 +97,13 @@ async fn until_served(
     deadline: Instant,
 ) -> Result<(), Failure> {
     let path = format!("{}/customresourcedefinitions/{name}", discovery::root(api_version));
-    let target = Target {
+    let target = RequestTarget {
         method: "GET",
         resource: "customresourcedefinitions",
         api_version,
         kind: "CustomResourceDefinition",
         name,
-        ..Target::default()
+        ..RequestTarget::default()
     };
     let began = Instant::now();
     // The cached discovery of the group may be from before the write. The name of a definition is `plural.group`.
@@ -119,14 +120,14 @@ async fn until_served(
         let request = request.map_err(|error| Failure::new(Reason::ManifestInvalid, error.to_string()))?;
         not_yet = match cluster.send(request, &target, deadline).await {
             // The reason seen before the deadline is more useful than the timeout.
-            Err(Unanswered::Silent(_)) if !not_yet.is_empty() => not_yet,
+            Err(NoResponse::Silent(_)) if !not_yet.is_empty() => not_yet,
             Err(why) => why.to_string(),
             Ok(reply) if reply.status != StatusCode::OK => format!("the API server answered {}", reply.status),
             Ok(reply) => {
-                let definition: Definition = serde_json::from_slice(&reply.body).map_err(|_| {
+                let crd: Definition = serde_json::from_slice(&reply.body).map_err(|_| {
                     Failure::new(Reason::UnexpectedAnswer, "the answer is not a CustomResourceDefinition")
                 })?;
-                match look(cluster, &definition, deadline).await? {
+                match look(cluster, &crd, deadline).await? {
                     None => return Ok(()),
                     Some(why) => why,
                 }
@@ -149,23 +150,23 @@ async fn until_served(
 }
 
 /// Returns the reason why the definition is not served yet; `None` if it is served.
-async fn look(cluster: &Cluster, definition: &Definition, deadline: Instant) -> Result<Option<String>, Failure> {
+async fn look(cluster: &Cluster, crd: &Definition, deadline: Instant) -> Result<Option<String>, Failure> {
     let name = &cluster.name;
-    if definition.metadata.deletion_timestamp.is_some() {
+    if crd.metadata.deletion_timestamp.is_some() {
         let text = format!("the definition is being deleted on cluster {name}; deploy again when it is gone");
         return Err(Failure::new(Reason::BeingDeleted, text));
     }
-    if let Some(condition) = definition.condition("NamesAccepted", "False") {
+    if let Some(condition) = crd.condition("NamesAccepted", "False") {
         let text = format!(
             "cluster {name} stored the definition but will not serve it: {}",
             cluster.render(&condition.message)
         );
         return Err(Failure::new(Reason::DefinitionRejected, text));
     }
-    if definition.condition("Established", "True").is_none() {
-        return Ok(Some(definition.why_not_established(|text| cluster.render(text))));
+    if crd.condition("Established", "True").is_none() {
+        return Ok(Some(crd.why_not_established(|text| cluster.render(text))));
     }
-    let NewSpec { group, names, versions } = &definition.spec;
+    let NewSpec { group, names, versions } = &crd.spec;
     for version in versions.iter().filter(|version| version.served) {
         let api_version = format!("{group}/{}", version.name);
         // Discovery cached before now may be older than the definition.
@@ -183,22 +184,22 @@ mod tests {
     use crate::mask::Secrets;
 
     #[test]
-    fn why_a_definition_is_not_established_is_reported_in_the_api_servers_words() {
+    fn why_a_crd_is_not_established_is_reported_in_the_api_servers_words() {
         let text = r#"{"status":{"conditions":[{"type":"Established","status":"False","reason":"InvalidCABundle",
             "message":"The conversion webhook's caBundle is invalid"}]}}"#;
-        let definition: Definition = serde_json::from_str(text).unwrap();
+        let crd: Definition = serde_json::from_str(text).unwrap();
         let wanted = "it is not established (InvalidCABundle: The conversion webhook's caBundle is invalid)";
         let render = |text: &Unmasked| Secrets::default().render(text);
-        assert_eq!(definition.why_not_established(render), wanted);
+        assert_eq!(crd.why_not_established(render), wanted);
         assert_eq!(Definition::default().why_not_established(render), "it is not established");
     }
 
     #[test]
-    fn definition_of_the_first_moment_is_readable() {
+    fn crd_of_the_first_moment_is_readable() {
         let text =
             r#"{"metadata":{},"spec":{"group":"a","names":{"kind":"B"},"versions":null},"status":{"conditions":null}}"#;
-        let definition: Definition = serde_json::from_str(text).unwrap();
-        assert!(definition.condition("Established", "True").is_none());
-        assert!(definition.spec.versions.is_empty());
+        let crd: Definition = serde_json::from_str(text).unwrap();
+        assert!(crd.condition("Established", "True").is_none());
+        assert!(crd.spec.versions.is_empty());
     }
 }

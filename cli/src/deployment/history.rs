@@ -20,8 +20,8 @@ use crate::{
 const AT_ONCE: usize = 32;
 
 #[derive(Clone, Default)]
-pub(super) struct Past {
-    pub(super) stage: Stage,
+pub(super) struct DeploymentHistory {
+    pub(super) stage: InstallStage,
     pub(super) last: Last,
     /// The number that a changed chart gets.
     pub(super) next_revision: u32,
@@ -30,7 +30,7 @@ pub(super) struct Past {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum InstallStage {
     /// There is no record of a working deployment, and none of its objects. Another tool may have deployed the chart.
     #[default]
     Nothing,
@@ -87,7 +87,7 @@ pub(super) async fn read(
     id: &str,
     records: Option<Vec<v1::ListDeploymentsResponse>>,
     needs_objects: bool,
-) -> Result<HashMap<String, Past>, Error> {
+) -> Result<HashMap<String, DeploymentHistory>, Error> {
     let filter = v1::DeploymentFilter {
         clusters: search.clusters.clone(),
         name: id.to_owned(),
@@ -112,19 +112,19 @@ pub(super) async fn read(
     let reads = search.clusters.iter().map(async |cluster| {
         let recorded = match deployments.get(cluster) {
             Some(deployment) if deployment.state() != State::Undeployed => recorded(calls, cluster, deployment).await,
-            _ => Recorded::default(),
+            _ => RecordedHistory::default(),
         };
         (cluster.clone(), recorded)
     });
     let mut all: HashMap<_, _> = stream::iter(reads).buffer_unordered(AT_ONCE).collect().await;
-    search.clusters.retain(|cluster| needs_objects || all[cluster].past.stage == Stage::Nothing);
+    search.clusters.retain(|cluster| needs_objects || all[cluster].history.stage == InstallStage::Nothing);
     if !search.clusters.is_empty() {
         for found in objects(calls, search, id).await? {
-            let Some(Recorded { past, has_lost_namespace }) = all.get_mut(&found.cluster) else { continue };
-            if past.stage == Stage::Nothing && shows_deployment(&found, *has_lost_namespace) {
-                past.stage = Stage::Installed;
+            let Some(RecordedHistory { history, has_lost_namespace }) = all.get_mut(&found.cluster) else { continue };
+            if history.stage == InstallStage::Nothing && shows_deployment(&found, *has_lost_namespace) {
+                history.stage = InstallStage::Installed;
             }
-            past.objects.extend(found.object);
+            history.objects.extend(found.object);
         }
     }
     // Credentials that may not list Leases have no record. After any other failure there may be one, with values.
@@ -134,34 +134,37 @@ pub(super) async fn read(
             failed.cluster, failed.error
         )));
     }
-    Ok(all.into_iter().map(|(cluster, recorded)| (cluster, recorded.past)).collect())
+    Ok(all.into_iter().map(|(cluster, recorded)| (cluster, recorded.history)).collect())
 }
 
-/// What the record alone says. If it does not tell the stage, that is [`Stage::Nothing`].
+/// What the record alone says. If it does not tell the stage, that is [`InstallStage::Nothing`].
 #[derive(Default)]
-struct Recorded {
-    past: Past,
+struct RecordedHistory {
+    history: DeploymentHistory,
     /// Whether the revisions are gone, as they are with their namespace.
     has_lost_namespace: bool,
 }
 
-async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) -> Recorded {
+async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) -> RecordedHistory {
     let next_revision = deployment.revisions.last().map_or(0, |revision| revision.number) + 1;
-    let stage = if deployment.installing { Stage::Installing } else { Stage::Nothing };
-    let mut past = Past { stage, next_revision, ..Past::default() };
-    let Some(revision) = with_values(deployment) else { return Recorded { past, has_lost_namespace: false } };
+    let stage = if deployment.installing { InstallStage::Installing } else { InstallStage::Nothing };
+    let mut history = DeploymentHistory { stage, next_revision, ..DeploymentHistory::default() };
+    let Some(revision) = with_values(deployment) else { return RecordedHistory { history, has_lost_namespace: false } };
     if revision.chart.is_empty() {
         if revision.state() != State::Deployed && deployment.revisions[0].number == 1 {
-            past.stage = Stage::Installing;
+            history.stage = InstallStage::Installing;
         }
-        return Recorded { past: Past { last: Last::WithoutChart, ..past }, has_lost_namespace: false };
+        return RecordedHistory {
+            history: DeploymentHistory { last: Last::WithoutChart, ..history },
+            has_lost_namespace: false,
+        };
     }
     let request = v1::GetRevisionRequest {
         revision: Some(records::stored_revision(deployment, revision.number, vec![cluster.to_owned()])),
         show_secrets: true,
         without_objects: true,
     };
-    past.last = match records::revision(calls.executor, request).await {
+    history.last = match records::revision(calls.executor, request).await {
         Ok((source, _)) => {
             let has_failed = matches!(deployment.state(), State::PartlyChanged | State::Unknown);
             // After a partial run, no revision is the current one.
@@ -175,17 +178,17 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
             }
         }
         Err(gone) if gone.code() == Code::InvalidArgument => {
-            return Recorded {
-                past: Past { last: Last::Unreadable(gone.message().to_owned()), ..past },
+            return RecordedHistory {
+                history: DeploymentHistory { last: Last::Unreadable(gone.message().to_owned()), ..history },
                 has_lost_namespace: true,
             };
         }
         Err(status) => Last::Unreadable(status.message().to_owned()),
     };
     if !deployment.installing {
-        past.stage = Stage::Installed;
+        history.stage = InstallStage::Installed;
     }
-    Recorded { past, has_lost_namespace: false }
+    RecordedHistory { history, has_lost_namespace: false }
 }
 
 /// Returns the revision whose values count, as with Helm: the current one if it has succeeded, else the last that has, else the last.
@@ -206,12 +209,12 @@ async fn objects(calls: Calls<'_>, mut search: PlanRequest, id: &str) -> Result<
     let has_deployment =
         |context: &str| found.iter().any(|object| object.cluster == context && shows_deployment(object, false));
     let namespace = default_namespace(&search);
-    let doubts = search.clusters.iter().filter(|context| !has_deployment(context)).map(async |context| {
+    let clusters_to_search = search.clusters.iter().filter(|context| !has_deployment(context)).map(async |context| {
         let is_labelled =
             async { release::has_labelled(&calls.executor.cluster(context).await.ok()?, namespace, id).await };
         (is_incomplete || is_labelled.await.unwrap_or(true)).then(|| context.clone())
     });
-    search.clusters = join_all(doubts).await.into_iter().flatten().collect();
+    search.clusters = join_all(clusters_to_search).await.into_iter().flatten().collect();
     if !search.clusters.is_empty() {
         let options = search.options.get_or_insert_default();
         options.set_prune(v1::Prune::Delete);

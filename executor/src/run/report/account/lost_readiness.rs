@@ -2,17 +2,17 @@
 
 use switchyard_proto::v1::{self, execute_response::Event};
 
-use super::Account;
+use super::RunReport;
 use crate::{
-    actions::Relapse,
+    actions::LostReadiness,
     plan::target::{ClusterIx, StepIx, Target},
     policy::responses::failure::capped,
     run::report::{target_result, telemetry::Problem, unit::set_readiness},
 };
 
-impl Account {
+impl RunReport {
     /// Reports an object that the last look has found not ready.
-    pub(crate) fn no_longer_ready(&mut self, Relapse { step, cluster, ready }: Relapse) {
+    pub(crate) fn no_longer_ready(&mut self, LostReadiness { step, cluster, ready }: LostReadiness) {
         let planned = &self.plan.steps[step];
         let mut result = target_result(&self.plan, step, Target::Cluster(cluster), v1::Outcome::Succeeded);
         result.object = planned.object_on(cluster).map(|object| v1::ObjectRef {
@@ -27,12 +27,12 @@ impl Account {
             problem.log(&self.ids.run_id, planned, &result, "component is not ready");
             self.spans.note(&planned.component.name, &problem);
         }
-        self.take_relapse((step, cluster), &result);
+        self.take_lost_readiness((step, cluster), &result);
         self.journal.append(Event::NoLongerReady(result));
     }
 
     /// Reports an object that is not ready although the rollback is over. The run may never have changed it.
-    pub(crate) fn not_ready_after_rollback(&mut self, Relapse { step, cluster, ready }: Relapse) {
+    pub(crate) fn not_ready_after_rollback(&mut self, LostReadiness { step, cluster, ready }: LostReadiness) {
         let component = &self.plan.steps[step].component.name;
         let note = ready.note.unwrap_or_default();
         let why = note.split_once(": ").map_or(note.as_str(), |(_, why)| why);
@@ -43,7 +43,7 @@ impl Account {
     }
 
     /// Takes the result of the last look for an object, from this owner or an earlier one.
-    pub(crate) fn take_relapse(&mut self, (step, cluster): (StepIx, ClusterIx), result: &v1::TargetResult) {
+    pub(crate) fn take_lost_readiness(&mut self, (step, cluster): (StepIx, ClusterIx), result: &v1::TargetResult) {
         let Some(row) = &mut self.ended[step] else { return };
         row.readiness = result.readiness();
         self.rollback.correct_readiness(step, result);
@@ -55,7 +55,7 @@ impl Account {
         row.because = self.causes.failure_of(step).map(|failure| failure.message.clone()).unwrap_or_default();
         // After a cancel, the object did not get its time to recover.
         if self.causes.stop.is_none() {
-            self.relapsed.get_or_insert(step);
+            self.first_no_longer_ready.get_or_insert(step);
             if self.plan.stops_on_failure() {
                 self.stopped_by(step);
             }

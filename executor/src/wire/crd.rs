@@ -7,7 +7,7 @@ use super::{Conditions, Metadata, null_as_default};
 /// A definition whose objects are listed before it is removed with all of them. If anything is missing that names them, it cannot
 /// be read, so that they are not taken for none.
 #[derive(Deserialize)]
-pub(crate) struct Definition {
+pub(crate) struct StoredCrd {
     pub(crate) spec: Spec,
     #[serde(default)]
     pub(crate) status: Conditions,
@@ -17,21 +17,21 @@ pub(crate) struct Definition {
 #[derive(Deserialize)]
 pub(crate) struct Spec {
     pub(crate) group: String,
-    pub(crate) names: Names,
+    pub(crate) names: CrdNames,
     pub(crate) scope: String,
-    pub(crate) versions: Vec<Version>,
+    pub(crate) versions: Vec<CrdVersionEntry>,
 }
 
 /// Names of the kind.
 #[derive(Deserialize)]
-pub(crate) struct Names {
+pub(crate) struct CrdNames {
     pub(crate) plural: String,
     pub(crate) kind: String,
 }
 
 /// A version of the kind.
 #[derive(Default, Deserialize)]
-pub(crate) struct Version {
+pub(crate) struct CrdVersionEntry {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) served: bool,
@@ -55,10 +55,10 @@ pub(crate) struct NewSpec {
     pub(crate) group: String,
     pub(crate) names: NewNames,
     #[serde(deserialize_with = "null_as_default")]
-    pub(crate) versions: Vec<Version>,
+    pub(crate) versions: Vec<CrdVersionEntry>,
 }
 
-/// Like [`Names`].
+/// Like [`CrdNames`].
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct NewNames {

@@ -4,7 +4,7 @@ use std::{error::Error as StdError, io};
 
 use tonic::{Code, Status};
 
-use super::{Adapter, CONNECT_TIMEOUT, Call, Error};
+use super::{Adapter, AdapterCall, CONNECT_TIMEOUT, Error};
 use crate::mask::{
     Secrets, Unmasked,
     sources::{innermost, sources},
@@ -12,7 +12,7 @@ use crate::mask::{
 
 /// Returns the error of a call that did not return OK. `late` means that its deadline has passed. The adapter knows the
 /// deadline too, and may have cancelled the call before we did.
-pub(super) fn judge(adapter: &Adapter, status: &Status, call: &Call<'_>, late: bool) -> Error {
+pub(super) fn judge(adapter: &Adapter, status: &Status, call: &AdapterCall<'_>, late: bool) -> Error {
     let address = adapter.address.clone();
     if was_not_sent(status) {
         return Error::Unreachable { address, why: call.render(&why_no_connection(status)) };
@@ -48,7 +48,7 @@ pub(super) fn code(status: &Status, late: bool) -> Code {
     }
 }
 
-impl Call<'_> {
+impl AdapterCall<'_> {
     /// Returns an adapter's message without the credentials and secret values that the adapter was given (D25).
     pub(super) fn render(&self, text: &Unmasked) -> String {
         let of_kubeconfigs = self.kubeconfigs.iter().map(|kubeconfig| Secrets::of_kubeconfig(kubeconfig));
@@ -62,7 +62,7 @@ fn http_status(status: &Status) -> Option<u16> {
     status.message().strip_prefix("grpc-status header missing, mapped from HTTP status code ")?.parse().ok()
 }
 
-pub(super) fn no_answer() -> Unmasked {
+pub(super) fn no_response() -> Unmasked {
     format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()).into()
 }
 
@@ -72,7 +72,7 @@ pub(super) fn why_no_connection(error: &(dyn StdError + 'static)) -> Unmasked {
         error.is::<tokio::time::error::Elapsed>()
             || error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
     };
-    if sources(error).any(is_late) { no_answer() } else { innermost(error) }
+    if sources(error).any(is_late) { no_response() } else { innermost(error) }
 }
 
 /// Reports whether the request was never sent, so that the adapter cannot have seen it.
@@ -97,7 +97,7 @@ mod tests {
     fn judged_in_time(status: &Status, late: bool) -> Error {
         let kubeconfigs =
             [r#"{"users": [{"name": "u", "user": {"client-key-data": "a2V5LTdmMS1jYW5hcnk="}}]}"#.to_owned()];
-        let call = Call {
+        let call = AdapterCall {
             protocol: AdapterProtocol::Auto,
             removes: false,
             declaration: r#"{"component": {"kind": "Secret"}, "configuration": {"data": {"a": "dmFsdWUtMWQ3ZjE="}}}"#,

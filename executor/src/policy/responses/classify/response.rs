@@ -5,19 +5,19 @@ use std::time::Duration;
 use http::StatusCode;
 
 use super::{
-    CONTROLLER, LOST, MISSING_REFERENCE, NEVER, OVERLOAD, Subject, UNKNOWN_DURATION, Verdict, discovery::kind_patience,
-    fields, name, no_namespace,
+    CONTROLLER, LOST, MISSING_REFERENCE, NEVER, OVERLOAD, Subject, UNKNOWN_DURATION, Verdict,
+    discovery::kind_retry_policy, fields, name, no_namespace,
 };
 use crate::{
     mask::{Secrets, Unmasked},
-    plan::outcome::Patience,
-    policy::responses::failure::{Cause, Failure, Reason, first_causes},
-    wire::{Details, Status},
+    plan::outcome::RetryPolicy,
+    policy::responses::failure::{Failure, FailureCause, Reason, first_causes},
+    wire::{ApiStatus, Details},
 };
 
 /// An answer other than the object that was sent.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct ErrorResponse<'a> {
     pub(crate) status: StatusCode,
     pub(crate) retry_after: Option<Duration>,
     /// UID of the priority level that the server assigned to the request, if it returned one.
@@ -26,71 +26,71 @@ pub(crate) struct Answer<'a> {
 }
 
 /// Returns the verdict on an answer other than the object that was sent.
-pub(crate) fn answered(subject: &Subject<'_>, answer: &Answer<'_>, secrets: &Secrets) -> Verdict {
-    let status = Status::read(answer.body);
+pub(crate) fn classify_response(subject: &Subject<'_>, response: &ErrorResponse<'_>, secrets: &Secrets) -> Verdict {
+    let status = ApiStatus::read(response.body);
     let details = status.details.unwrap_or_default();
     let mut text = secrets.render(&status.message);
     if text.is_empty() {
-        text.push_str(answer.status.canonical_reason().unwrap_or("without a reason"));
+        text.push_str(response.status.canonical_reason().unwrap_or("without a reason"));
     }
-    let class = Class::of(answer.status, &status.reason, &status.message, &details, subject);
-    let after = answer
+    let class = Class::of(response.status, &status.reason, &status.message, &details, subject);
+    let after = response
         .retry_after
         .or_else(|| (details.retry_after_seconds > 0).then(|| Duration::from_secs(details.retry_after_seconds)));
-    if let (Reason::Throttled, Some(level)) = (class.reason, answer.priority_level) {
+    if let (Reason::Throttled, Some(level)) = (class.reason, response.priority_level) {
         text.push_str(&format!(" (the request's priority level has the uid {level})"));
     }
     let fields = if class.reason == Reason::Invalid { fields::causes(&text) } else { Vec::new() };
     let (message, causes) = if fields.is_empty() {
-        let causes = details.causes.into_iter().map(|cause| Cause {
+        let causes = details.causes.into_iter().map(|cause| FailureCause {
             field: secrets.render(&cause.field),
             reason: secrets.render(&cause.reason),
             message: secrets.render(&cause.message),
         });
-        (class.sentence(subject, answer.status, &text), first_causes(causes))
+        (class.sentence(subject, response.status, &text), first_causes(causes))
     } else {
         (fields::sentence(&name(subject), &fields), first_causes(fields.into_iter()))
     };
     let failure = Failure {
         causes,
         // A retry resolves a race, but not a conflict with another field manager.
-        retryable: class.reason.is_retryable() || (class.reason == Reason::Conflict && class.patience.is_some()),
+        retryable: class.reason.is_retryable() || (class.reason == Reason::Conflict && class.retry_policy.is_some()),
         ..Failure::new(class.reason, message)
     };
-    match class.patience {
+    match class.retry_policy {
         None => Verdict::Refused(failure),
-        Some(patience) => match after {
-            Some(asked) if asked > patience.budget => Verdict::Refused(Failure {
+        Some(retry_policy) => match after {
+            Some(asked) if asked > retry_policy.budget => Verdict::Refused(Failure {
                 message: format!(
                     "{}; the server asked for a wait of {} s, which exceeds the limit of {} s",
                     failure.message,
                     asked.as_secs(),
-                    patience.budget.as_secs()
+                    retry_policy.budget.as_secs()
                 ),
                 ..failure
             }),
-            _ => Verdict::Again { failure, after, patience, lost: class.lost },
+            _ => Verdict::Again { failure, after, retry_policy, lost: class.lost },
         },
     }
 }
 
 struct Class {
     reason: Reason,
-    patience: Option<Patience>,
+    retry_policy: Option<RetryPolicy>,
     lost: bool,
 }
 
 impl Class {
     fn refused(reason: Reason) -> Self {
-        Self { reason, patience: None, lost: false }
+        Self { reason, retry_policy: None, lost: false }
     }
 
-    fn again(reason: Reason, patience: Patience) -> Self {
-        Self { reason, patience: Some(patience), lost: false }
+    fn again(reason: Reason, retry_policy: RetryPolicy) -> Self {
+        Self { reason, retry_policy: Some(retry_policy), lost: false }
     }
 
     fn lost(reason: Reason) -> Self {
-        Self { reason, patience: Some(LOST), lost: true }
+        Self { reason, retry_policy: Some(LOST), lost: true }
     }
 
     fn of(code: StatusCode, reason: &Unmasked, message: &Unmasked, details: &Details, subject: &Subject<'_>) -> Self {
@@ -119,7 +119,7 @@ impl Class {
             // If the API server knows the path, it names the missing object: one that this object refers to, such as
             // the role of a binding. Some versions return the role's name with the binding's kind.
             404 if !details.name.is_empty() => Self::again(Reason::NotFound, MISSING_REFERENCE),
-            404 => Self::again(Reason::KindUnknown, kind_patience(subject)),
+            404 => Self::again(Reason::KindUnknown, kind_retry_policy(subject)),
             409 if has_cause("FieldManagerConflict") => Self::refused(Reason::Conflict),
             409 if is_about_another_uid(message) => Self::refused(Reason::Stale),
             409 => Self::again(Reason::Conflict, UNKNOWN_DURATION),
@@ -159,7 +159,7 @@ impl Class {
             Reason::NotFound => format!("{what} refers to an object that does not exist: {text}"),
             Reason::PolicyDenied => format!("{what} was denied by a policy of the cluster: {text}"),
             Reason::Stale => format!("{what} was recreated in the meantime: {text}"),
-            Reason::Conflict if self.patience.is_some() => {
+            Reason::Conflict if self.retry_policy.is_some() => {
                 format!("{what} was not written because of a concurrent write: {text}")
             }
             Reason::Conflict => {
@@ -230,13 +230,13 @@ fn is_the_objects_fault(message: &Unmasked) -> bool {
         "failed to merge config: expected objects of the same type",
     ]
     .iter()
-    .any(|mark| message.contains(mark))
+    .any(|phrase| message.contains(phrase))
 }
 
 /// Reports whether a conflict is about an object that replaced
 /// the expected one, or about the absence of the expected one.
 fn is_about_another_uid(message: &Unmasked) -> bool {
-    ["UID in precondition", "UID in the precondition", "uid mismatch"].iter().any(|mark| message.contains(mark))
+    ["UID in precondition", "UID in the precondition", "uid mismatch"].iter().any(|phrase| message.contains(phrase))
 }
 
 /// Reports whether a refusal is about an immutable field (cases 39, 40).
@@ -250,7 +250,7 @@ fn is_immutable(message: &Unmasked) -> bool {
         "cannot change roleRef",
     ]
     .iter()
-    .any(|mark| message.contains(mark))
+    .any(|phrase| message.contains(phrase))
         || message.contains("updates to ") && message.contains("are forbidden")
 }
 
@@ -260,7 +260,7 @@ mod tests {
     use crate::policy::responses::classify::tests::{assert_again, assert_refused, judge, status, subject};
 
     #[test]
-    fn no_answer_but_the_object_is_success() {
+    fn no_response_but_the_object_is_success() {
         // There is no variant for success here. This test makes sure that refusals which other engines ignore stay
         // refusals (case 40).
         let immutable =
@@ -347,9 +347,9 @@ mod tests {
     #[test]
     fn retry_after_is_heeded_within_the_budget_only() {
         let ask = |seconds| {
-            answered(
+            classify_response(
                 &subject(),
-                &Answer {
+                &ErrorResponse {
                     status: StatusCode::TOO_MANY_REQUESTS,
                     retry_after: Some(Duration::from_secs(seconds)),
                     priority_level: Some("0a1b"),
@@ -407,12 +407,12 @@ mod tests {
         // The namespace comes with the design.
         let missing = status("NotFound", "not found", r#"{"kind":"namespaces","name":"shop"}"#);
         let body = missing.as_bytes();
-        let answer = Answer { status: StatusCode::NOT_FOUND, retry_after: None, priority_level: None, body };
+        let response = ErrorResponse { status: StatusCode::NOT_FOUND, retry_after: None, priority_level: None, body };
         let subject = Subject { namespace_in_design: true, ..subject() };
-        assert_again(&answered(&subject, &answer, &Secrets::default()), Reason::NamespaceNotFound, false);
+        assert_again(&classify_response(&subject, &response, &Secrets::default()), Reason::NamespaceNotFound, false);
         let role = status("NotFound", "not found", r#"{"kind":"roles","name":"a"}"#);
-        let answer = Answer { body: role.as_bytes(), ..answer };
-        assert_again(&answered(&subject, &answer, &Secrets::default()), Reason::NotFound, false);
+        let response = ErrorResponse { body: role.as_bytes(), ..response };
+        assert_again(&classify_response(&subject, &response, &Secrets::default()), Reason::NotFound, false);
     }
 
     #[test]

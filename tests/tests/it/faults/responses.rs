@@ -23,7 +23,7 @@ fn webhook_away() -> Canned {
 /// Case 50, D8: the result of a write whose answer is lost in any way is found out, and the object is stored once.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn a_write_whose_answer_is_lost_is_sent_again_and_proven() {
+async fn a_write_whose_response_is_lost_is_sent_again_and_proven() {
     let stage = Stage::set("lost-answers").await;
     let losses = [
         ("before-headers", Loss::BeforeHeaders),
@@ -52,7 +52,7 @@ async fn a_write_whose_answer_is_lost_is_sent_again_and_proven() {
 
 /// Case 50, D8: if the result cannot be found out, the step is indeterminate, and withholds its dependents like a failure.
 #[tokio::test]
-async fn a_write_that_stays_unanswered_is_indeterminate_and_withholds() {
+async fn a_write_that_gets_no_response_is_indeterminate_and_withholds() {
     let stage = Stage::set("unanswered").await;
     stage.east.add(Rule::patch("/first", Fault::Lose(Loss::Silence)).times(1));
     stage.east.add(Rule::patch("/first", Fault::Ignore));
@@ -72,7 +72,7 @@ async fn a_write_that_stays_unanswered_is_indeterminate_and_withholds() {
 }
 
 #[tokio::test]
-async fn dry_run_that_stays_unanswered_has_changed_nothing() {
+async fn dry_run_that_gets_no_response_has_changed_nothing() {
     let stage = Stage::set("unanswered-dry-run").await;
     stage.east.add(Rule::patch("/map", Fault::Lose(Loss::HalfBody)));
 
@@ -85,9 +85,9 @@ async fn dry_run_that_stays_unanswered_has_changed_nothing() {
 
 /// Case 50: a lost answer is followed up even if earlier attempts were refused for overload.
 #[tokio::test]
-async fn a_lost_answer_is_looked_into_also_after_other_troubles() {
+async fn a_lost_response_is_looked_into_also_after_other_troubles() {
     let stage = Stage::set("lost-after-troubles").await;
-    stage.east.add(Rule::patch("/unlucky", Fault::Answer(Canned::status(429))).times(4));
+    stage.east.add(Rule::patch("/unlucky", Fault::Respond(Canned::status(429))).times(4));
     stage.east.add(Rule::patch("/unlucky", Fault::Lose(Loss::HalfBody)).times(1));
     let draft = Draft::on(&["east"]).apply("unlucky", &[], &stage.config_map("unlucky"));
 
@@ -98,11 +98,11 @@ async fn a_lost_answer_is_looked_into_also_after_other_troubles() {
 
 /// Cases 50 and 91, D8: credentials that expire after a lost answer prove nothing about it.
 #[tokio::test]
-async fn a_lost_answer_that_cannot_be_looked_into_for_lack_of_credentials_is_indeterminate() {
+async fn a_lost_response_that_cannot_be_looked_into_for_lack_of_credentials_is_indeterminate() {
     let stage = Stage::set("lost-and-expired").await;
     stage.east.add(Rule::patch("/configmaps/lost", Fault::Lose(Loss::HalfBody)).times(1));
     let unauthorised = Canned::refusal(401, "Unauthorized", "Unauthorized", Value::Null);
-    stage.east.add(Rule::patch("/configmaps/", Fault::Answer(unauthorised)));
+    stage.east.add(Rule::patch("/configmaps/", Fault::Respond(unauthorised)));
     let draft = Draft::on(&["east"]).apply("lost", &[], &stage.config_map("lost")).apply(
         "refused",
         &[],
@@ -119,7 +119,7 @@ async fn a_lost_answer_that_cannot_be_looked_into_for_lack_of_credentials_is_ind
 /// Case 264, D8: a refusal proves nothing about an earlier attempt whose answer was lost. A read decides, or the result is
 /// indeterminate.
 #[tokio::test]
-async fn a_refusal_after_a_lost_answer_is_decided_by_a_read_or_by_nobody() {
+async fn a_refusal_after_a_lost_response_is_decided_by_a_read_or_by_nobody() {
     let stage = Stage::set("lost-then-refused").await;
     let refusals = [
         ("throttled", Canned::refusal(429, "TooManyRequests", "later", Value::Null).retry_after(600)),
@@ -135,9 +135,9 @@ async fn a_refusal_after_a_lost_answer_is_decided_by_a_read_or_by_nobody() {
             let name = format!("{kind}-{name}");
             let path = format!("/{name}");
             stage.east.add(Rule::patch(&path, loss).times(1));
-            stage.east.add(Rule::patch(&path, Fault::Answer(refusal.clone())));
+            stage.east.add(Rule::patch(&path, Fault::Respond(refusal.clone())));
             if outcome == Outcome::Indeterminate {
-                stage.east.add(Rule::get(&path, Fault::Answer(Canned::status(503))));
+                stage.east.add(Rule::get(&path, Fault::Respond(Canned::status(503))));
             }
             let draft = Draft::on(&["east"]).apply(&name, &[], &stage.config_map(&name));
 
@@ -187,7 +187,7 @@ async fn a_request_that_never_returns_ends_at_the_steps_time() {
 async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
     let stage = Stage::set("etcd-timeout").await;
     let timed_out = Canned::refusal(500, "InternalError", "etcdserver: request timed out", Value::Null);
-    let carried_out = Arc::new(move |answer: &mut Canned| *answer = timed_out.clone());
+    let carried_out = Arc::new(move |response: &mut Canned| *response = timed_out.clone());
     stage.east.add(Rule::patch("/twice", Fault::Alter(carried_out)).times(1));
     let draft = Draft::on(&["east"]).apply("twice", &[], &stage.config_map("twice"));
 
@@ -208,8 +208,8 @@ async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
 #[tokio::test]
 async fn a_throttled_write_waits_as_long_as_it_was_asked_to() {
     let stage = Stage::set("throttled").await;
-    stage.east.add(Rule::patch("/busy", Fault::Answer(Canned::status(429).retry_after(1))).times(1));
-    stage.east.add(Rule::patch("/busy", Fault::Answer(Canned::status(503).retry_after(1))).times(1));
+    stage.east.add(Rule::patch("/busy", Fault::Respond(Canned::status(429).retry_after(1))).times(1));
+    stage.east.add(Rule::patch("/busy", Fault::Respond(Canned::status(503).retry_after(1))).times(1));
     let draft = Draft::on(&["east"]).apply("busy", &[], &stage.config_map("busy"));
 
     let outcome = stage.run(&draft).await;
@@ -226,7 +226,7 @@ async fn a_throttled_write_waits_as_long_as_it_was_asked_to() {
 #[tokio::test]
 async fn a_server_that_asks_for_an_hour_is_not_waited_for() {
     let stage = Stage::set("an-hour").await;
-    stage.east.add(Rule::patch("/busy", Fault::Answer(Canned::status(503).retry_after(3_600))));
+    stage.east.add(Rule::patch("/busy", Fault::Respond(Canned::status(503).retry_after(3_600))));
     let draft = Draft::on(&["east"]).apply("busy", &[], &stage.config_map("busy"));
 
     let outcome = stage.run(&draft).await;
@@ -239,7 +239,7 @@ async fn a_server_that_asks_for_an_hour_is_not_waited_for() {
 #[tokio::test]
 async fn throttling_without_end_fails_within_the_steps_time() {
     let stage = Stage::set("throttled-forever").await;
-    stage.east.add(Rule::patch("/busy", Fault::Answer(Canned::status(429))));
+    stage.east.add(Rule::patch("/busy", Fault::Respond(Canned::status(429))));
     let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("busy", &[], &stage.config_map("busy"));
 
     let outcome = stage.run(&draft).await;
@@ -270,7 +270,7 @@ async fn writes_in_flight_shrink_until_the_cluster_copes() {
 #[tokio::test]
 async fn a_webhook_that_is_not_up_yet_is_waited_for() {
     let stage = Stage::set("webhook-late").await;
-    stage.east.add(Rule::patch("/hooked", Fault::Answer(webhook_away())).times(4));
+    stage.east.add(Rule::patch("/hooked", Fault::Respond(webhook_away())).times(4));
     let draft = Draft::on(&["east"]).apply("hooked", &[], &stage.config_map("hooked"));
 
     let outcome = stage.run(&draft).await;
@@ -283,7 +283,7 @@ async fn a_webhook_that_is_not_up_yet_is_waited_for() {
 #[tokio::test]
 async fn a_webhook_that_never_comes_up_is_named() {
     let stage = Stage::set("webhook-away").await;
-    stage.east.add(Rule::patch("/hooked", Fault::Answer(webhook_away())));
+    stage.east.add(Rule::patch("/hooked", Fault::Respond(webhook_away())));
     let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("hooked", &[], &stage.config_map("hooked"));
 
     let outcome = stage.run(&draft).await;
@@ -300,8 +300,8 @@ async fn a_webhooks_no_is_passed_on_after_one_request() {
     let internal = Canned::refusal(500, "InternalError", &format!("{no}no luck"), Value::Null);
     let long = Canned::refusal(400, "BadRequest", &format!("{no}{}", "long ".repeat(40 * 1024)), Value::Null);
     let mut draft = Draft::on(&["east"]);
-    for (name, answer) in [("brief", brief), ("internal", internal), ("long", long)] {
-        stage.east.add(Rule::patch(&format!("/{name}"), Fault::Answer(answer)));
+    for (name, response) in [("brief", brief), ("internal", internal), ("long", long)] {
+        stage.east.add(Rule::patch(&format!("/{name}"), Fault::Respond(response)));
         draft = draft.apply(name, &[], &stage.config_map(name));
     }
 
@@ -318,7 +318,7 @@ async fn a_webhooks_no_is_passed_on_after_one_request() {
 #[tokio::test]
 async fn an_api_without_server_side_apply_fails_after_one_request() {
     let stage = Stage::set("no-apply").await;
-    stage.east.add(Rule::patch("/old", Fault::Answer(Canned::status(415).text("unsupported media type"))));
+    stage.east.add(Rule::patch("/old", Fault::Respond(Canned::status(415).text("unsupported media type"))));
     let draft = Draft::on(&["east"]).apply("old", &[], &stage.config_map("old"));
 
     let outcome = stage.run(&draft).await;
@@ -348,24 +348,24 @@ async fn success_is_proven_and_never_inferred() {
         ),
     ];
     let mut draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS);
-    for (name, answer, _) in refusals.clone() {
-        stage.east.add(Rule::patch(&format!("/{name}"), Fault::Answer(answer)));
+    for (name, response, _) in refusals.clone() {
+        stage.east.add(Rule::patch(&format!("/{name}"), Fault::Respond(response)));
         draft = draft.apply(name, &[], &stage.config_map(name));
     }
-    let another = Arc::new(|answer: &mut Canned| {
-        let mut object: Value = serde_json::from_slice(answer.body()).unwrap();
+    let another = Arc::new(|response: &mut Canned| {
+        let mut object: Value = serde_json::from_slice(response.body()).unwrap();
         object["metadata"]["name"] = json!("somebody-else");
-        *answer = Canned::status(200).json(&object);
+        *response = Canned::status(200).json(&object);
     });
     stage.east.add(Rule::patch("/another", Fault::Alter(another)));
     draft = draft.apply("another", &[], &stage.config_map("another"));
     // 202 and 204 are only promises; the next request confirms the write.
     for (name, code) in [("accepted", StatusCode::ACCEPTED), ("no-content", StatusCode::NO_CONTENT)] {
-        let bare = Arc::new(move |answer: &mut Canned| *answer = Canned::status(code.as_u16()));
+        let bare = Arc::new(move |response: &mut Canned| *response = Canned::status(code.as_u16()));
         stage.east.add(Rule::patch(&format!("/{name}"), Fault::Alter(bare)).times(1));
         draft = draft.apply(name, &[], &stage.config_map(name));
     }
-    stage.east.add(Rule::patch("/promised", Fault::Answer(Canned::status(202))));
+    stage.east.add(Rule::patch("/promised", Fault::Respond(Canned::status(202))));
     draft = draft.apply("promised", &[], &stage.config_map("promised"));
 
     let outcome = stage.run(&draft).await;
@@ -388,8 +388,8 @@ async fn success_is_proven_and_never_inferred() {
 #[tokio::test]
 async fn warnings_of_the_server_are_passed_on() {
     let stage = Stage::set("warnings").await;
-    let warn = Arc::new(|answer: &mut Canned| {
-        *answer = answer
+    let warn = Arc::new(|response: &mut Canned| {
+        *response = response
             .clone()
             .header("warning", "299 - \"v1 Something is deprecated\"")
             .header("warning", "299 - \"unknown field \\\"spec.x\\\"\"");
@@ -451,8 +451,8 @@ async fn dry_run_distinguishes_who_could_not_be_asked_from_who_said_no() {
     ]});
     let invalid = Canned::refusal(422, "Invalid", "three things are wrong", causes);
     let page = Canned::status(400).text("<html>no</html>");
-    for (name, answer) in [("hooked", webhook), ("wrong", invalid), ("page", page)] {
-        stage.east.add(Rule::patch(&format!("/configmaps/{name}"), Fault::Answer(answer)));
+    for (name, response) in [("hooked", webhook), ("wrong", invalid), ("page", page)] {
+        stage.east.add(Rule::patch(&format!("/configmaps/{name}"), Fault::Respond(response)));
     }
     let names = ["hooked", "wrong", "page", "right"];
     let draft = names

@@ -6,10 +6,10 @@ use switchyard_proto::v1::{OnFailure, Operation, PlanRequest};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    prepare::{Online, Preparation, Preparations, Preparer, Target},
+    prepare::{Online, Preparation, Preparations, Preparer, RenderTarget},
     report,
-    task::{self, Task, Tasks},
-    work::{Prune, Work},
+    task::{self, DeploymentTask, Tasks},
+    work::{ProjectContext, Prune},
 };
 use crate::{
     args::{self, Format},
@@ -20,15 +20,15 @@ use crate::{
         session::Mode,
     },
     connect::{self, Executor, Planner},
-    deployment::{FromHelm, Source},
+    deployment::{DeploymentSource, FromHelm},
     error::{Error, Exit},
     interrupt::interruptible,
     model::{
         names::some_of,
-        project::{Ending, Outcome, Row, Verb},
+        project::{DeploymentRow, Ending, Outcome, ProjectVerb},
     },
     project::{
-        Chosen, Declared, Described, Extent, Files, Project,
+        Declared, Described, Extent, Project, ProjectFiles, SelectedDeployment,
         objects::Provided,
         records::{Owner, Records, Removed},
     },
@@ -42,7 +42,7 @@ use crate::{
 const LOCK_TIMEOUT: Duration = Duration::from_secs(40);
 const LOCK_POLL: Duration = Duration::from_secs(1);
 
-struct Command<'a> {
+struct ProjectCommand<'a> {
     subcommand: &'a Subcommand,
     project: &'a Project<'a>,
     planner: &'a Planner,
@@ -58,7 +58,7 @@ struct Command<'a> {
 
 pub(super) async fn run(
     subcommand: &Subcommand,
-    flags: &args::Project,
+    flags: &args::ProjectArgs,
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
@@ -69,7 +69,7 @@ pub(super) async fn run(
     let needs_files = !undeploys || may_have_adapters(input);
     let (extent, without_key) =
         if needs_files { (Extent::All, WithoutKey::Fail) } else { (Extent::Names, WithoutKey::UsePlaceholders) };
-    let mut files = Files::new(flags.file(), Sops::new(without_key, screen), run.output.is_json(), screen);
+    let mut files = ProjectFiles::new(flags.file(), Sops::new(without_key, screen), run.output.is_json(), screen);
     let project = interruptible(stop, Project::read(flags, extent, &mut files)).await?;
     project.check_selectors(input.is_strict(), &files)?;
     let mode = subcommand.mode()?;
@@ -98,7 +98,7 @@ pub(super) async fn run(
     let working = async {
         let clusters = interruptible(stop, task::clusters(&project, &input.contexts, &executor)).await?;
         let at_once = flags.concurrency();
-        let command = Command {
+        let command = ProjectCommand {
             subcommand,
             project: &project,
             planner: &planner,
@@ -111,7 +111,7 @@ pub(super) async fn run(
             stop,
         };
         let tasks = interruptible(stop, command.read_tasks(&mut files)).await?;
-        let outcome = command.conduct(tasks, mode, report.is_some()).await?;
+        let outcome = command.run_tasks(tasks, mode, report.is_some()).await?;
         render::conclude_project(screen, run.output.format, &outcome);
         if let Some(file) = report {
             report::write(&outcome, file, &executor, screen).await?;
@@ -128,7 +128,7 @@ fn may_have_adapters(input: &args::Input) -> bool {
     input.registry.is_some() || input.planner.is_some()
 }
 
-impl Command<'_> {
+impl ProjectCommand<'_> {
     fn undeploys(&self) -> bool {
         self.subcommand.operation() == Operation::Undeploy
     }
@@ -139,7 +139,7 @@ impl Command<'_> {
     }
 
     /// Reads the input of all deployments. No cluster is contacted.
-    async fn read_tasks(&self, files: &mut Files<'_>) -> Result<Vec<Task>, Error> {
+    async fn read_tasks(&self, files: &mut ProjectFiles<'_>) -> Result<Vec<DeploymentTask>, Error> {
         let Self { project, executor, .. } = self;
         let input = &self.subcommand.flags.input;
         let chosen = project.choose(&input.selection(), &self.clusters)?;
@@ -149,7 +149,7 @@ impl Command<'_> {
         {
             return Err(Error::Usage(format!("{} is a chart, and {NOT_WITH_A_SERVER}", chart.declared.name)));
         }
-        let describe = async |one: &Chosen<'_>, files: &mut Files<'_>| {
+        let describe = async |one: &SelectedDeployment<'_>, files: &mut ProjectFiles<'_>| {
             if self.undeploys() && !(may_have_adapters(input) && one.declared.has_manifests()) {
                 return project.describe_by_name(one.declared, files);
             }
@@ -171,8 +171,9 @@ impl Command<'_> {
         if !self.undeploys() {
             project.check_vars()?;
         }
-        let has_no_former =
-            |task: &&Task| task.inputs.request.options.as_ref().is_some_and(|options| options.history_max < 2);
+        let has_no_former = |task: &&DeploymentTask| {
+            task.inputs.request.options.as_ref().is_some_and(|options| options.history_max < 2)
+        };
         if self.subcommand.apply.is_atomic()
             && self.subcommand.deploys()
             && let Some(task) = tasks.iter().find(has_no_former)
@@ -195,7 +196,7 @@ impl Command<'_> {
         described.options.add_to(options);
         options.require_ready |= (declared.is_needed || self.rolls_out) && !self.undeploys();
         options.wait_until_ready &= !options.require_ready;
-        if let Source::Chart(chart) = &mut described.source {
+        if let DeploymentSource::Chart(chart) = &mut described.source {
             chart.helm.clone_from(&flags.executor.helm);
             chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
             chart.from_helm = if apply.from_helm { FromHelm::IfPresent } else { FromHelm::No };
@@ -203,7 +204,7 @@ impl Command<'_> {
         }
     }
 
-    async fn conduct(&self, mut tasks: Vec<Task>, mode: Mode, has_report: bool) -> Result<Outcome, Error> {
+    async fn run_tasks(&self, mut tasks: Vec<DeploymentTask>, mode: Mode, has_report: bool) -> Result<Outcome, Error> {
         let &Self { subcommand, project, planner, executor, screen, stop, .. } = self;
         let input = &subcommand.flags.input;
         let strategy = if self.rolls_out { project.fleet().strategy(&self.clusters) } else { None };
@@ -225,14 +226,14 @@ impl Command<'_> {
         let preparer = Preparer {
             project,
             planner,
-            target: Target::Clusters(online),
+            target: RenderTarget::Clusters(online),
             is_json: subcommand.flags.output.is_json(),
             screen,
         };
         let is_whole = input.selection().is_whole() && input.contexts.is_empty() && !self.undeploys();
         let preparing = preparer.all(&tasks, |task| self.refusal(task, &records), is_whole);
         let preparing = screen.reminding(preparing, async || "still preparing the plans".into());
-        let Preparations { each, provided, holders } = interruptible(stop, preparing).await?;
+        let Preparations { each, provided, owners } = interruptible(stop, preparing).await?;
 
         let mut preparations = Vec::new();
         for (task, preparation) in tasks.iter().zip(each) {
@@ -256,14 +257,14 @@ impl Command<'_> {
             outcome.rows.push(row);
         }
         outcome.rows.extend(removed.into_iter().map(row_of_left_over));
-        let work = Work {
+        let work = ProjectContext {
             subcommand,
             preparer: &preparer,
             online,
             tasks: &tasks,
             needs: tasks.iter().map(|task| task.needs.clone()).collect(),
             preparations: preparations.into(),
-            holders,
+            owners,
             outcome: outcome.into(),
             prunes: vec![Prune::AsPlanned; tasks.len()].into(),
             asks: matches!(mode, Mode::Ask(_)),
@@ -276,7 +277,7 @@ impl Command<'_> {
         Ok(Outcome { elapsed: self.began.elapsed(), ..work.outcome.into_inner() })
     }
 
-    async fn work(&self, work: &Work<'_>, provided: &[Provided], mode: Mode) -> Result<(), Error> {
+    async fn work(&self, work: &ProjectContext<'_>, provided: &[Provided], mode: Mode) -> Result<(), Error> {
         let flags = &self.subcommand.flags;
         match mode {
             Mode::Compare => return work.preview_all(provided, Method::Compare, flags.output.format).await,
@@ -291,7 +292,7 @@ impl Command<'_> {
             Mode::Run if flags.prune && !self.undeploys() => work.find_prunes_to_postpone().await?,
             Mode::Run => {}
         }
-        let is_refused = |row: &Row| row.ending == Ending::Refused;
+        let is_refused = |row: &DeploymentRow| row.ending == Ending::Refused;
         if self.undeploys() {
             work.undeploy_all().await;
         } else if self.subcommand.apply.is_atomic() && work.outcome.borrow().rows.iter().any(is_refused) {
@@ -301,7 +302,7 @@ impl Command<'_> {
             work.outcome.borrow_mut().exit_of_project = Exit::Indeterminate;
         }
         let mut outcome = work.outcome.borrow_mut();
-        let is_cut_short = |row: &Row| matches!(row.ending, Ending::NotStarted | Ending::RolledBack);
+        let is_cut_short = |row: &DeploymentRow| matches!(row.ending, Ending::NotStarted | Ending::RolledBack);
         if self.stop.is_cancelled() && (flags.prune || outcome.rows.iter().any(is_cut_short)) {
             outcome.exit_of_project = Exit::Interrupted;
         }
@@ -309,22 +310,23 @@ impl Command<'_> {
     }
 
     /// Returns the question about the preview; `None` if nothing would be written.
-    fn show_preview(&self, work: &Work<'_>) -> Option<String> {
+    fn show_preview(&self, work: &ProjectContext<'_>) -> Option<String> {
         let mut outcome = work.outcome.borrow_mut();
-        let verb = std::mem::replace(&mut outcome.verb, Verb::DryRun);
+        let verb = std::mem::replace(&mut outcome.verb, ProjectVerb::DryRun);
         self.subcommand
             .session(self.executor, self.screen, self.stop)
             .show_before_question(&render::project::text(&outcome));
         outcome.verb = verb;
-        let may_write =
-            |row: &Row| !matches!(row.ending, Ending::Unchanged | Ending::Absent | Ending::LeftOver | Ending::Refused);
+        let may_write = |row: &DeploymentRow| {
+            !matches!(row.ending, Ending::Unchanged | Ending::Absent | Ending::LeftOver | Ending::Refused)
+        };
         let takes_over = work.preparations.borrow().iter().flatten().any(|own| own.origin.takes_over());
         let needs_approval = takes_over || outcome.rows.iter().any(may_write);
         needs_approval.then(|| render::project::question(&outcome, verb, &self.clusters))
     }
 
     /// Reads the records. Before a run, it waits for the locks of a command that was killed.
-    async fn read_records(&self, tasks: &[Task], mode: &Mode) -> Result<Records, Error> {
+    async fn read_records(&self, tasks: &[DeploymentTask], mode: &Mode) -> Result<Records, Error> {
         let began = Instant::now();
         loop {
             let records = task::read_records(self.project, &self.clusters, self.executor).await?;
@@ -350,10 +352,10 @@ impl Command<'_> {
 
     fn outcome(&self, mode: &Mode) -> Outcome {
         let verb = match mode {
-            Mode::Compare => Verb::Diff,
-            Mode::DryRun => Verb::DryRun,
-            Mode::Ask(_) | Mode::Run if self.undeploys() => Verb::Undeploy,
-            Mode::Ask(_) | Mode::Run => Verb::Deploy,
+            Mode::Compare => ProjectVerb::Diff,
+            Mode::DryRun => ProjectVerb::DryRun,
+            Mode::Ask(_) | Mode::Run if self.undeploys() => ProjectVerb::Undeploy,
+            Mode::Ask(_) | Mode::Run => ProjectVerb::Deploy,
         };
         let project = self.project.name.clone();
         let environment = self.project.environment().to_owned();
@@ -396,7 +398,7 @@ impl Command<'_> {
         Ok(removed)
     }
 
-    fn task_of_removed(&self, removed: Removed, width: usize, mode: &Mode) -> Task {
+    fn task_of_removed(&self, removed: Removed, width: usize, mode: &Mode) -> DeploymentTask {
         let Subcommand { flags, remove, .. } = self.subcommand;
         let mut task = self.tasks().removed(removed, width);
         let request = &mut task.inputs.request;
@@ -408,7 +410,7 @@ impl Command<'_> {
     }
 
     /// Returns why a deployment is left alone, whatever its plan says.
-    fn refusal(&self, task: &Task, records: &Records) -> Option<Error> {
+    fn refusal(&self, task: &DeploymentTask, records: &Records) -> Option<Error> {
         let Subcommand { flags, apply, .. } = self.subcommand;
         let own = task::owner(self.project);
         for cluster in &task.clusters {
@@ -441,20 +443,20 @@ impl Command<'_> {
     }
 }
 
-fn row_of(task: &Task) -> Row {
-    Row {
+fn row_of(task: &DeploymentTask) -> DeploymentRow {
+    DeploymentRow {
         needs: task.needs.clone(),
         has_left_the_file: task.at.is_none(),
-        ..Row::new(&task.name, &task.namespace, &task.clusters)
+        ..DeploymentRow::new(&task.name, &task.namespace, &task.clusters)
     }
 }
 
-fn row_of_left_over(Removed { name, namespace, clusters, .. }: Removed) -> Row {
+fn row_of_left_over(Removed { name, namespace, clusters, .. }: Removed) -> DeploymentRow {
     let note = format!("the file no longer has it on {}; --prune undeploys it", some_of(&clusters, 4));
-    Row {
+    DeploymentRow {
         has_left_the_file: true,
         ending: Ending::LeftOver,
         notes: vec![note],
-        ..Row::new(&name, &namespace, &clusters)
+        ..DeploymentRow::new(&name, &namespace, &clusters)
     }
 }

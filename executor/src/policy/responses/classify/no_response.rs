@@ -45,7 +45,7 @@ impl Obstacle {
 
 /// A request without an answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unanswered {
+pub(crate) enum NoResponse {
     /// Nothing was sent, because the run cannot prove that it still holds its lock on the cluster.
     #[error("nothing was sent: the run can no longer prove that it holds its lock there")]
     Fenced,
@@ -62,7 +62,7 @@ pub(crate) enum Unanswered {
 
 /// What a request does to its object if it arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum RequestEffect {
     Writes,
     Deletes,
     /// Nothing, because the request is a dry run.
@@ -70,30 +70,30 @@ pub(crate) enum Effect {
 }
 
 /// Returns the verdict on a request without an answer (cases 50, 51).
-pub(crate) fn unanswered(subject: &Subject<'_>, effect: Effect, what: &Unanswered) -> Verdict {
+pub(crate) fn classify_no_response(subject: &Subject<'_>, effect: RequestEffect, what: &NoResponse) -> Verdict {
     let Subject { cluster, .. } = subject;
     let consequence = match effect {
-        Effect::Writes => "the object may have been applied",
-        Effect::Deletes => "the object may have been deleted",
-        Effect::Nothing => "the request was a dry run, so it has changed nothing",
+        RequestEffect::Writes => "the object may have been applied",
+        RequestEffect::Deletes => "the object may have been deleted",
+        RequestEffect::Nothing => "the request was a dry run, so it has changed nothing",
     };
-    let (reason, message, patience, lost) = match what {
-        Unanswered::Fenced => return Verdict::Refused(Failure::new(Reason::Cancelled, lock_lost(cluster))),
-        Unanswered::NotSent(obstacle, why) => {
+    let (reason, message, retry_policy, lost) = match what {
+        NoResponse::Fenced => return Verdict::Refused(Failure::new(Reason::Cancelled, lock_lost(cluster))),
+        NoResponse::NotSent(obstacle, why) => {
             let text = format!("cluster {cluster} cannot be reached: {why}; nothing was sent");
             if obstacle.is_final() {
                 return Verdict::Refused(Failure::new(Reason::Unreachable, text));
             }
             (Reason::Unreachable, text, UNREACHABLE, false)
         }
-        Unanswered::Lost(_, why) => {
+        NoResponse::Lost(_, why) => {
             (Reason::AnswerLost, format!("the answer of cluster {cluster} was lost ({why}); {consequence}"), LOST, true)
         }
-        Unanswered::Silent(limit) => {
+        NoResponse::Silent(limit) => {
             (Reason::Timeout, format!("no answer from cluster {cluster} in {limit:.1?}; {consequence}"), LOST, true)
         }
     };
-    Verdict::Again { failure: Failure::new(reason, message), after: None, patience, lost }
+    Verdict::Again { failure: Failure::new(reason, message), after: None, retry_policy, lost }
 }
 
 /// Returns the message for a cluster that is not written to because its lock may have gone to another run (case 261).
@@ -102,13 +102,13 @@ pub(crate) fn lock_lost(cluster: &str) -> String {
 }
 
 /// Returns the verdict on a read without an answer. A read cannot have changed anything.
-pub(crate) fn unread(subject: &Subject<'_>, why: &Unanswered) -> Verdict {
-    let (reason, patience) = match why {
-        Unanswered::Fenced | Unanswered::NotSent(..) => (Reason::Unreachable, UNREACHABLE),
-        Unanswered::Lost(..) | Unanswered::Silent(_) => (Reason::Timeout, UNKNOWN_DURATION),
+pub(crate) fn unread(subject: &Subject<'_>, why: &NoResponse) -> Verdict {
+    let (reason, retry_policy) = match why {
+        NoResponse::Fenced | NoResponse::NotSent(..) => (Reason::Unreachable, UNREACHABLE),
+        NoResponse::Lost(..) | NoResponse::Silent(_) => (Reason::Timeout, UNKNOWN_DURATION),
     };
     let text = format!("cannot read {}: {why}", name(subject));
-    Verdict::Again { failure: Failure::new(reason, text), after: None, patience, lost: false }
+    Verdict::Again { failure: Failure::new(reason, text), after: None, retry_policy, lost: false }
 }
 
 #[cfg(test)]
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn lost_lock_is_named() {
-        let verdict = unanswered(&subject(), Effect::Writes, &Unanswered::Fenced);
+        let verdict = classify_no_response(&subject(), RequestEffect::Writes, &NoResponse::Fenced);
         assert_refused(&verdict, Reason::Cancelled);
         assert!(verdict.failure().message.starts_with("nothing was written to cluster east"), "{verdict:?}");
     }
